@@ -25,6 +25,7 @@ import {
   rowsOf,
   settingsOf,
 } from './function';
+import { operatorGrantee, senderArn, withOwnRoles } from './senders';
 import { createInboxTable, createPendingCallsTable, createQuarantineTable, requireKeys } from './tables';
 
 const HOUR = 3600;
@@ -86,7 +87,7 @@ export interface ConsumerProps {
   /**
    * The ARNs of the roles that can send to the queue and its dead-letter queue, such as the role that redrives messages. AWS
    * services such as SNS can send too, and everybody else is denied. If an outbox has a route to the queue, set `senders` there
-   * instead, because its relay would be denied.
+   * instead, because its relay would be denied. If the queue is in another stack, the sending roles of this stack get fixed names.
    * @default - every role whose own policies allow it
    */
   readonly senders?: string[];
@@ -168,9 +169,11 @@ export class Consumer extends Construct {
   readonly quarantineTable: dynamodb.ITable;
   private readonly pendingCalls: dynamodb.ITable | undefined;
   private readonly messages: lambda.EventSourceMapping;
+  private readonly senders: string[];
 
   constructor(scope: Construct, id: string, props: ConsumerProps) {
     super(scope, id);
+    this.senders = props.senders ?? [];
     this.name = props.name;
     if (!/^[^#*?$]{1,255}$/.test(this.name)) {
       this.fail(`the name ${JSON.stringify(this.name)} must have 1 to 255 characters other than # * ? $`);
@@ -193,7 +196,7 @@ export class Consumer extends Construct {
     }
 
     for (const queue of props.senders ? [this.queue, this.deadLetterQueue] : []) {
-      if (queue) denyOthers(queue, props.senders ?? []);
+      if (queue) denyOthers(queue, withOwnRoles(this, this.senders).map((sender) => senderArn(sender, queue)));
     }
 
     this.inboxTable = props.inboxTable === false ? undefined : (props.inboxTable ?? createInboxTable(this, 'InboxTable'));
@@ -250,7 +253,8 @@ export class Consumer extends Construct {
    * Allows a role to pause and invoke the consumer, and to redrive, discard and resolve its messages. It also needs to read, for example with
    * `ReadOnlyAccess`, and to be one of the `senders`, if there are any.
    */
-  grantOperate(to: iam.IGrantable): void {
+  grantOperate(operator: iam.IGrantable): void {
+    const to = operatorGrantee(this, operator, this.senders);
     allow(to, ['lambda:UpdateEventSourceMapping'], [this.messages.eventSourceMappingArn]);
     // For dry runs.
     allow(to, ['lambda:InvokeFunction'], [this.function.functionArn]);
@@ -376,7 +380,11 @@ export class Consumer extends Construct {
     const filterPolicy = eventTypes && {
       event_type: sns.SubscriptionFilter.stringFilter({ allowlist: eventTypes }),
     };
-    topic.addSubscription(
+    // CDK makes the queue's stack depend on that of a topic, which fails for the parent of a nested stack.
+    const [from, to] = [topic.stack, this.queue.stack];
+    const isInParent = topic instanceof sns.Topic && from !== to && to.nested && to.node.scopes.includes(from);
+    const source = isInParent ? sns.Topic.fromTopicArn(this, 'Topic', topic.topicArn) : topic;
+    source.addSubscription(
       new SqsSubscription(this.queue, {
         rawMessageDelivery: true,
         // Without it, SNS drops messages that it cannot deliver.

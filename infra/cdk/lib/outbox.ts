@@ -24,7 +24,7 @@ import {
   rowsOf,
   settingsOf,
 } from './function';
-import { senderArn } from './senders';
+import { operatorGrantee, senderArn, withOwnRoles } from './senders';
 import { createOutboxTable, createQuarantineTable, requireKeys } from './tables';
 
 /** A topic, queue or event bus. */
@@ -36,7 +36,7 @@ export interface RouteSettings {
   readonly to: Destination;
   /**
    * The largest message that the destination accepts.
-   * @default - 1 MiB for queues, otherwise 256 KiB
+   * @default - 256 KiB for topics, otherwise 1 MiB
    */
   readonly maxBytes?: number;
   /**
@@ -86,9 +86,9 @@ export interface OutboxProps {
   readonly keepDays?: number;
 
   /**
-   * The ARNs of the roles that can send to the topics and queues of the routes besides relay and sweeper, such as the role that replays
-   * events. Everybody else is denied, except for AWS services that send to queues. If a destination is in another stack, the sending
-   * roles of this stack get fixed names.
+   * The ARNs of the roles that can send to the topics and queues of the routes besides the outboxes of this stack, such as the role that
+   * replays events. Everybody else is denied, except for AWS services that send to queues. If a destination is in another stack, the
+   * sending roles of this stack get fixed names.
    * @default - every role whose own policies allow it
    */
   readonly senders?: string[];
@@ -147,9 +147,11 @@ export class Outbox extends Construct {
   private readonly failures: sqs.Queue;
   /** The functions that send to the destinations: relay, sweeper, and producers that publish directly. */
   private readonly publishers: lambda.Function[] = [];
+  private readonly senders: string[];
 
   constructor(scope: Construct, id: string, props: OutboxProps) {
     super(scope, id);
+    this.senders = props.senders ?? [];
     this.routes = props.routes;
     this.checkRoutes();
     const keepDays = (this.keepDays = props.keepDays ?? 0);
@@ -189,7 +191,7 @@ export class Outbox extends Construct {
     this.failures = this.readStream(stream, props.alarmTopic);
     this.sweepEveryMinute(keepDays > 0);
     this.createAlarms(props.alarmTopic);
-    if (props.senders) this.denyOtherSenders(props.senders);
+    if (props.senders) this.denyOtherSenders();
     checkLater(this, () => this.problems());
   }
 
@@ -221,7 +223,8 @@ export class Outbox extends Construct {
    * Allows a role to replay events, and to publish or discard events in quarantine. It also needs to read, for example with
    * `ReadOnlyAccess`, and to be one of the `senders`, if there are any.
    */
-  grantOperate(to: iam.IGrantable): void {
+  grantOperate(operator: iam.IGrantable): void {
+    const to = operatorGrantee(this, operator, this.senders);
     this.allowSending(to);
     allowTable(to, REPAIR, this.quarantineTable);
     // To read events, for which no policy of AWS allows the use of your own key.
@@ -314,7 +317,7 @@ export class Outbox extends Construct {
     }
   }
 
-  private denyOtherSenders(senders: string[]): void {
+  private denyOtherSenders(): void {
     for (const each of this.destinations()) {
       if ('eventBusArn' in each) continue;
       let arns: string[] = [];
@@ -322,17 +325,19 @@ export class Outbox extends Construct {
       // An aspect runs after all producers have been added, and while it can still name their roles.
       Aspects.of(this).add({
         visit: (node) => {
-          if (node === this) arns = this.senderArns(senders, each);
+          if (node === this) arns = this.senderArns(each);
         },
       });
     }
   }
 
-  private senderArns(senders: string[], to: Destination): string[] {
-    const roles = Stack.of(this).node.findAll().filter((each) => each instanceof iam.Role);
-    const named = senders.map((arn) => roles.find((role) => role.roleArn === arn) ?? arn);
-    const all = [...this.publishers.flatMap(({ role }) => role ?? []), ...named];
-    return all.map((sender) => (typeof sender === 'string' ? sender : senderArn(sender, to)));
+  /** Includes the other outboxes of the stack with this destination, which could otherwise publish nothing. */
+  private senderArns(to: Destination): string[] {
+    const stack = Stack.of(this);
+    const outboxes = stack.node.findAll().filter((each) => each instanceof Outbox);
+    const sharing = outboxes.filter((each) => Stack.of(each) === stack && each.destinations().includes(to));
+    const publishers = sharing.flatMap((each) => each.publishers).flatMap(({ role }) => role ?? []);
+    return [...publishers, ...withOwnRoles(this, this.senders)].map((sender) => senderArn(sender, to));
   }
 
   private readStream(stream: string, alarmTopic?: sns.ITopic): sqs.Queue {

@@ -9,7 +9,8 @@ const NAME_LENGTH = 44;
  * Returns how the policy of a topic or queue names a role. The stack of a sender depends on that of its destination, so a reference
  * back would be a cycle. A role of another stack therefore gets a name that is known before the deployment.
  */
-export function senderArn(role: iam.IRole, destination: IConstruct): string {
+export function senderArn(role: iam.IRole | string, destination: IConstruct): string {
+  if (typeof role === 'string') return role;
   const [from, to] = [Stack.of(role), Stack.of(destination)];
   const resource = role.node.defaultChild;
   const isOneDeployment = from === to || from.nestedStackParent === to || to.nestedStackParent === from;
@@ -19,4 +20,23 @@ export function senderArn(role: iam.IRole, destination: IConstruct): string {
     resource.roleName = `${Names.uniqueResourceName(role, { maxLength: NAME_LENGTH })}-${from.region}`;
   }
   return from.formatArn({ service: 'iam', region: '', resource: `role${resource.path ?? '/'}${resource.roleName}` });
+}
+
+/** Replaces the ARN of each role of this stack with the role. */
+export function withOwnRoles(scope: IConstruct, senders: string[]): (iam.IRole | string)[] {
+  const roles = Stack.of(scope).node.findAll().filter((each) => each instanceof iam.Role);
+  return senders.map((arn) => roles.find((role) => role.roleArn === arn) ?? arn);
+}
+
+/**
+ * Returns what gets the permissions of an operator. This stack depends on the stacks of its senders, so the permissions of such a role
+ * must be in a policy of this stack.
+ */
+export function operatorGrantee(scope: IConstruct, operator: iam.IGrantable, senders: string[]): iam.IGrantable {
+  const [stack, role] = [Stack.of(scope), operator.grantPrincipal];
+  if (!(role instanceof iam.Role) || !senders.includes(role.roleArn) || stack.node.scopes.includes(role.stack)) return operator;
+  const id = `OperatorPolicy${role.node.addr}`;
+  // Several stacks can have one operator, whose policies must differ in their names.
+  const policyName = `oncebox-${stack.node.addr}`;
+  return (stack.node.tryFindChild(id) as iam.Policy | undefined) ?? new iam.Policy(stack, id, { policyName, roles: [role] });
 }
