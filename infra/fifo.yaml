@@ -52,7 +52,11 @@ Resources:
         - IndexName: by_owner
           KeySchema: [{ AttributeName: owner, KeyType: HASH }, { AttributeName: last_failed_at, KeyType: RANGE }]
           Projection: { ProjectionType: KEYS_ONLY }
-  OrderStatusTable: { Type: AWS::Serverless::SimpleTable, Properties: { PrimaryKey: { Name: order_id, Type: String } } }
+  OrderStatusTable:
+    Type: AWS::Serverless::SimpleTable
+    DeletionPolicy: RetainExceptOnCreate
+    UpdateReplacePolicy: Retain
+    Properties: { PrimaryKey: { Name: order_id, Type: String } }
 
   # The relay sets the aggregate as message group and a hash of the event as deduplication id.
   OrdersTopic:
