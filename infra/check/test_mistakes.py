@@ -136,7 +136,11 @@ def alarms(system):
     for metric in watched.keys() - {system["alarms.without"]}:
         for number, value in enumerate(watched[metric]):
             yield f"{metric}{number}", resource(
-                "CloudWatch::Alarm", MetricName=metric, Dimensions=[{"Value": value}], TreatMissingData=system["alarms.missing_sweep"]
+                "CloudWatch::Alarm",
+                Namespace="oncebox",
+                MetricName=metric,
+                Dimensions=[{"Name": "consumer" if value == "billing" else "relay", "Value": value}],
+                TreatMissingData=system["alarms.missing_sweep"],
             )
 
 

@@ -40,6 +40,7 @@ class Nested(unittest.TestCase):
             (("template.yaml", "Timeout: 5", "Timeout: 6"), ("E9105", "ChargeOrder")),
             (("template.yaml", " Name: charge-order", " Name: '*'"), ("E9111", "ChargeOrder")),
             (("template.yaml", "'Order#*'", "'*'"), ("E9111", "PlaceOrderFunction")),
+            (("template.yaml", "NAMESPACE: !Ref AWS::StackName", "NAMESPACE: shop"), ("W9124", "ChargeOrder")),
             (("template.yaml", "oncebox/tables.yaml", "tables.yaml"), ("W9121", "Tables")),
             (("template.yaml", "oncebox/tables.yaml", "template.yaml"), ("W9121", "Tables")),
             (("oncebox/consumer.yaml", "[ReportBatchItemFailures]", "[]"), ("E9101", "ChargeOrder")),

@@ -3,10 +3,11 @@
 from collections.abc import Iterator
 from typing import Any
 
+from .nested import UNKNOWN, as_text
 from .publishers import sweepers
 from .rule import Problems, rule
 from .system import System
-from .values import as_dict
+from .values import as_dict, as_list
 
 
 @rule("E9110", "A sweeper that does not run must raise an alarm")
@@ -15,6 +16,23 @@ def sweeper_alarm(system: System) -> Problems:
         if properties.get("MetricName") == "BacklogAge" and properties.get("TreatMissingData") != "breaching":
             yield (name, "Properties", "TreatMissingData"), (
                 "only the sweeper writes this metric, so the alarm is silent if it does not run; set TreatMissingData to breaching"
+            )
+
+
+@rule("W9124", "An alarm must watch the namespace to which its function writes")
+def alarm_namespace(system: System) -> Problems:
+    for name, alarm in system.of("AWS::CloudWatch::Alarm"):
+        dimensions = map(as_dict, as_list(alarm.get("Dimensions")))
+        owners = [each.get("Value") for each in dimensions if each.get("Name") in ("consumer", "relay")]
+        watched = as_text(system.value(alarm.get("Namespace")))
+        written = {
+            as_text(system.value(system.settings(function).get("METRICS_NAMESPACE", "oncebox")))
+            for function, _ in system.functions()
+            if system.settings(function).get("CONSUMER_NAME", {"Ref": function}) in owners
+        }
+        if written and watched not in written and as_text(UNKNOWN) not in {watched, *written}:
+            yield (name, "Properties", "Namespace"), (
+                f"this alarm watches {watched}, but its function writes metrics to {min(written)}; set METRICS_NAMESPACE to the same value"
             )
 
 
