@@ -9,8 +9,9 @@ from decimal import Decimal
 from typing import NoReturn
 
 from boto3.dynamodb.types import Binary, TypeDeserializer
+from ministack.services.sns import _matches_filter_policy
 
-from .clients import Clients, depth, subscribe_queue
+from .clients import Clients, Json, depth, subscribe_queue
 from .permissions import Decisions
 from .stack import Names
 
@@ -26,19 +27,23 @@ class Project:
 
     def watch(self) -> NoReturn:
         while True:
-            self._print_problems()
-            for topic, queue in self._copies.items():
-                for message in self._aws["sqs"].receive_message(QueueUrl=queue, MaxNumberOfMessages=10).get("Messages", []):
-                    self._redeliver(topic, message["Body"])
+            self.poll()
             time.sleep(0.2)
 
-    def _redeliver(self, topic: str, body: str) -> None:
+    def poll(self) -> None:
+        self._print_problems()
+        for topic, queue in self._copies.items():
+            received = self._aws["sqs"].receive_message(QueueUrl=queue, MaxNumberOfMessages=10, MessageAttributeNames=["All"])
+            for message in received.get("Messages", []):
+                self._redeliver(topic, message["Body"], message.get("MessageAttributes", {}))
+
+    def _redeliver(self, topic: str, body: str, attributes: Json) -> None:
         try:
             event = json.loads(body)
             event_type, subject = event["type"], event.get("subject") or event["id"]
         except (ValueError, TypeError, KeyError):
             return  # not an event, but an alarm, for example
-        queues = list(self._subscribers(topic, event_type))
+        queues = list(self._subscribers(topic, body, attributes))
         for queue in queues:
             self._aws["sqs"].send_message(QueueUrl=queue, MessageBody=body)
         if not queues:
@@ -48,12 +53,12 @@ class Project:
         print(f"{event_type} of {subject} {result}. The tables are now:")
         self._print_tables()
 
-    def _subscribers(self, topic: str, event_type: str) -> Iterator[str]:
-        """Yields the queues that get events of this type from the topic."""
+    def _subscribers(self, topic: str, body: str, attributes: Json) -> Iterator[str]:
+        """Yields the queues that get this message from the topic."""
         sns = self._aws["sns"]
         for each in sns.list_subscriptions_by_topic(TopicArn=topic)["Subscriptions"]:
-            attributes = sns.get_subscription_attributes(SubscriptionArn=each["SubscriptionArn"])["Attributes"]
-            if event_type in json.loads(attributes.get("FilterPolicy") or "{}").get("event_type", [event_type]):
+            settings = sns.get_subscription_attributes(SubscriptionArn=each["SubscriptionArn"])["Attributes"]
+            if _matches_filter_policy({"attributes": settings}, attributes, body):
                 name = each["Endpoint"].rpartition(":")[2]
                 yield from (url for url in self._names.queues.values() if url.endswith(f"/{name}"))
 

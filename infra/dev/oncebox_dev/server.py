@@ -1,11 +1,12 @@
 """The emulator's process, which `Emulator` starts and configures."""
 
+import json
 import os
 from typing import Any
 
 from hypercorn.config import Config
 from ministack.app import main
-from ministack.services import dynamodb, sqs
+from ministack.services import dynamodb, lambda_svc, sqs
 
 from . import iam
 
@@ -34,6 +35,20 @@ def require_whole_keys() -> None:
     dynamodb._key_type_mismatch_reason = strict
 
 
+def log_crashes() -> None:
+    """Logs why a function could not start, crashed or timed out, as Lambda does. MiniStack tells only the caller."""
+    execute = lambda_svc._execute_function_provided_warm
+
+    def logged(*arguments: Any, **options: Any) -> Any:
+        result = execute(*arguments, **options)
+        if result.get("error") and str(result["body"].get("errorType")).startswith(("Runtime.", "Sandbox.")):
+            line = json.dumps({"level": "ERROR", "message": result["body"].get("errorMessage")})
+            result["log"] = f"{result.get('log', '')}\n{line}".strip()
+        return result
+
+    lambda_svc._execute_function_provided_warm = logged
+
+
 def keep_connections_open() -> None:
     """MiniStack sets a timeout of 75 seconds, and a client that reuses a connection at that moment gets an error."""
     Config.keep_alive_timeout = property(lambda _: 3600, lambda _, _seconds: None)
@@ -43,6 +58,7 @@ if __name__ == "__main__":
     keep_connections_open()
     iam.install()
     require_whole_keys()
+    log_crashes()
     if longest := os.environ.get("LONGEST_RETRY_DELAY"):
         limit_retry_delays(int(longest))
     main()

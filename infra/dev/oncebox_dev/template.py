@@ -42,6 +42,10 @@ class Template:
                 if not isinstance(location, str) or "://" in location:
                     raise RuntimeError(f"the {key} of {name} in {path} must be the path of a file, because the emulator downloads nothing")
                 nested[name] = cls.read(path.parent / location, (*parents, path.resolve()))
+                # CloudFormation refuses these, and the emulator would ignore them.
+                known = nested[name].body.get("Parameters") or {}
+                if unknown := [str(each) for each in resource["Properties"].get("Parameters") or {} if each not in known]:
+                    raise RuntimeError(f"{name} in {path} has no parameter {', '.join(unknown)}; {location} has {list(known)}")
         return cls(body, nested)
 
     def resources(self, *types: str) -> Iterator[tuple[str, Json]]:
