@@ -11,6 +11,7 @@ from contextlib import redirect_stdout
 from pathlib import Path
 from unittest.mock import patch
 
+from botocore.exceptions import ClientError
 from oncebox_dev.binaries import Binaries
 from oncebox_dev.clients import clients, invoke
 from oncebox_dev.emulator import Emulator
@@ -67,3 +68,8 @@ class Printed(unittest.TestCase):
         file = self.folder / "misspelled.yaml"
         file.write_text((STARTER / "template.yaml").read_text().replace("EventTypes:", "EventType:"))
         self.assertRaisesRegex(RuntimeError, "ChargeOrder .* no parameter EventType;.*EventTypes", Template.read, file)
+
+    def test_a_session_is_refused_as_operator(self):
+        template, binaries = Template.read(STARTER / "template.yaml"), Binaries(self.folder, self.folder)
+        with self.assertRaisesRegex(ClientError, "OperatorRoleArn"):
+            deploy(self.aws, "session", template, binaries, {"OperatorRoleArn": "arn:aws:sts::123456789012:assumed-role/operator/me"})

@@ -10,6 +10,8 @@ Parameters:
     Type: String
     Default: none
     Description: The role that redrives and replays messages. No other person can send to the topic or the queues.
+    AllowedPattern: 'none|arn:[^:]+:iam::.+'
+    ConstraintDescription: must be none or the ARN that aws iam get-role prints, not the name of a role or the ARN of a session
 
 Globals:
   Function:
