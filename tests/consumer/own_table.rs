@@ -78,3 +78,12 @@ fn an_item_without_its_sort_key_is_not_taken_for_a_row_of_format_1() {
         given().table("app", ["pk", "sk"]).consumer(|kit| builder(kit).inbox_in(inbox).on(forgets_key).build());
     assert!(scenario.when(payment("a", Pay)).kit().memory().items("app").is_empty());
 }
+
+#[test]
+fn settings_keep_the_attribute_names_of_the_same_table() {
+    let config = Config::read(&mut Reader::new(|name| (name == "INBOX_TABLE").then(|| "app".to_owned())));
+    let scenario = given()
+        .table("app", ["PK", "SK"])
+        .consumer(|kit| builder(kit).inbox_in(app()).config(&config).on(handle).build());
+    assert!(scenario.when(payment("a", Pay)).then_applied().kit().memory().items("app")[0].contains_key("ttl"));
+}

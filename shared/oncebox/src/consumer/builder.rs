@@ -241,7 +241,10 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
             .quarantine(config.quarantine_table.as_str())
             .retention(config.retention)
             .retry_window(config.retry_window);
-        builder.inner.processor.committer.inbox = config.inbox();
+        match config.inbox() {
+            Some(table) => builder = builder.inbox_in(table),
+            None => builder.inner.processor.committer.inbox = None,
+        }
         builder.max_receive_count = config.max_receive_count;
         builder
     }
@@ -251,9 +254,14 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         self.inbox_in(InboxTable::new(table.into()))
     }
 
-    /// Sets an inbox table that has its own key and TTL names, such as the table of your data.
+    /// Sets an inbox table that has its own key and TTL names, such as the table of your data. If the
+    /// [settings](Self::config) name the same table, the attribute names of both apply.
     pub fn inbox_in(mut self, table: InboxTable) -> Self {
-        self.inner.processor.committer.inbox = Some(table);
+        let inbox = &mut self.inner.processor.committer.inbox;
+        *inbox = Some(match inbox.take() {
+            Some(earlier) if earlier.name() == table.name() => table.or(earlier),
+            _ => table,
+        });
         self
     }
 

@@ -100,6 +100,23 @@ impl InboxTable {
         Self { name: name.into(), ..self.clone() }
     }
 
+    /// Takes from `other` what this table leaves at its default.
+    #[cfg(feature = "consumer")]
+    pub(crate) fn or(self, other: Self) -> Self {
+        let usual = Self::new("");
+        Self {
+            name: self.name,
+            partition_key: if self.partition_key == usual.partition_key {
+                other.partition_key
+            } else {
+                self.partition_key
+            },
+            sort_key: self.sort_key.or(other.sort_key),
+            ttl: if self.ttl == usual.ttl { other.ttl } else { self.ttl },
+            replaces: self.replaces.or(other.replaces),
+        }
+    }
+
     /// Returns the primary key of the row whose partition key is `pk`.
     pub(super) fn item_key(&self, pk: &str) -> Item {
         let mut key = strings([(&*self.partition_key, pk)]);
