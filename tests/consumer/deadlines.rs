@@ -92,6 +92,6 @@ async fn a_clock_that_goes_back_does_not_delay_the_response() {
 fn new_messages_cannot_take_the_time_of_every_redelivery() {
     for (receive_count, verdicts) in [(7, ["applied", "not_started"]), (8, ["not_started", "applied"])] {
         let batch = [payment("a", PaySlowly), payment("b", PaySlowly).receive_count(receive_count)];
-        payments().timeout(TIMEOUT).when_batch(batch).then_verdicts(verdicts);
+        payments().when(payment("c", Pay)).timeout(TIMEOUT).when_batch(batch).then_verdicts(verdicts);
     }
 }

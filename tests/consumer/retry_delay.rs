@@ -92,8 +92,21 @@ fn the_message_with_the_longest_delays_runs_last() {
 fn redelivered_messages_run_together_after_new_ones_except_on_a_few_deliveries() {
     for (receive_count, millis) in [(2, 200), (3, 1_100), (4, 1_100), (5, 200), (15, 200), (16, 1_100)] {
         let redelivered = (0..10).map(|_| payment("a", PaySlowly).receive_count(receive_count));
-        let scenario = payments().when_batch(redelivered.chain([payment("b", PaySlowly)])).then_retried([]);
+        let scenario = payments()
+            .when(payment("c", Pay))
+            .when_batch(redelivered.chain([payment("b", PaySlowly)]))
+            .then_retried([]);
         assert_eq!(elapsed(&scenario).as_millis(), millis, "delivery {receive_count}");
+    }
+}
+
+#[test]
+fn a_new_process_runs_a_message_alone_and_last_from_its_third_delivery() {
+    for receive_count in 3..=17 {
+        let (scenario, queue) = payments_with_delays(false);
+        let batch = [receive_count, receive_count, 2, 2, 1].map(|count| payment("a", Pay).receive_count(count));
+        scenario.when_batch(batch).then_retried([]);
+        assert_eq!(queue.deleted(), [5, 3, 4, 1].map(|number| format!("receipt-of-m-{number}")), "{receive_count}");
     }
 }
 
@@ -221,6 +234,6 @@ async fn a_request_has_at_most_10_messages_with_a_receipt_handle() {
 #[test]
 fn a_new_message_returns_soon_if_one_that_runs_before_it_stops_the_process() {
     let (scenario, queue) = payments_with_delays(false);
-    scenario.when_batch([payment("a", Pay), payment("b", Pay).receive_count(8)]);
+    scenario.when(payment("c", Pay)).when_batch([payment("a", Pay), payment("b", Pay).receive_count(8)]);
     assert!(matches!(seconds(&queue)[..], [..=10, (192..)]), "{:?}", queue.delays());
 }

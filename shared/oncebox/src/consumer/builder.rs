@@ -158,6 +158,7 @@ impl Consumer {
                 concurrency: 64,
                 response_time: Duration::from_millis(200),
                 largest_batch: 0.into(),
+                is_new_process: true.into(),
             },
             needs_inbox: false,
             forgets: false,

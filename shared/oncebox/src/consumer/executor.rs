@@ -18,6 +18,8 @@ pub(super) struct Executor<'a, S> {
     pub(super) records: &'a [Record<'a>],
     /// How many groups run at the same time.
     pub(super) concurrency: usize,
+    /// Whether this process has not finished a batch yet.
+    pub(super) is_new_process: bool,
 }
 
 /// What has become of the records so far.
@@ -31,22 +33,23 @@ struct Progress {
 impl<S: Clone + Send + Sync + 'static> Executor<'_, S> {
     /// Returns the result of each record, in the order of the batch.
     pub(super) async fn run(&self, groups: &[OrderedGroup<'_>]) -> Vec<RecordResult> {
-        let Rounds { overdue, new, alone, redelivered } = Rounds::plan(groups, self.invocation.now);
+        let Rounds { overdue, new, redelivered, alone } =
+            Rounds::plan(groups, self.is_new_process, self.invocation.now);
         let results = vec![RecordResult::new(Verdict::NotStarted); self.records.len()];
         let mut progress = Progress { results, finished: Vec::new() };
         // A process that stops sets no delays, so redelivered messages, and new ones behind them, get theirs in advance.
         if self.records.len() > 1 {
             let behind = if overdue.is_empty() { &[][..] } else { new.as_slice() };
-            self.delay(&[overdue.as_slice(), behind, &alone, &redelivered].concat(), Retry::without_failure).await;
+            self.delay(&[overdue.as_slice(), behind, &redelivered, &alone].concat(), Retry::without_failure).await;
         }
         for group in overdue {
             self.run_alone(group, &mut progress).await;
         }
         self.run_together(&new, &mut progress).await;
+        self.run_together(&redelivered, &mut progress).await;
         for group in alone {
             self.run_alone(group, &mut progress).await;
         }
-        self.run_together(&redelivered, &mut progress).await;
         for waiting in second_runs(groups, &progress.results) {
             self.run_again(&waiting, &mut progress).await;
         }

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::gaps::stalled_for;
 use super::retry_delay::{JITTER, LONGEST_DELAY, TAKEOVER_TIME, deliveries};
-use super::rounds::runs_alone;
+use super::rounds::is_overdue;
 use crate::consumer::groups::Entry;
 use crate::effect::Gap;
 
@@ -47,11 +47,11 @@ impl RetryLimits {
     /// the age and the receive count, so only every eighth delivery decides, which leaves it the seven between.
     pub(in crate::consumer) fn stops_process(self, entry: &Entry<'_>, now: Timestamp) -> bool {
         let overdue = self.window.saturating_add(4 * LONGEST_DELAY);
-        runs_alone(entry.record.receive_count())
+        is_overdue(entry.record.receive_count())
             && entry.record.fifo_group().is_some()
             && was_retried_for(overdue, entry, now)
-// A pause adds time, but no deliveries.
-&& entry.record.receive_count() >= deliveries(overdue, JITTER / 2.0)
+            // A pause adds time, but no deliveries.
+            && entry.record.receive_count() >= deliveries(overdue, JITTER / 2.0)
     }
 }
 

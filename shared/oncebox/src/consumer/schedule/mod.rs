@@ -3,7 +3,7 @@
 //! Every decision is a function of the records, their results and the time. `executor` carries the decisions out.
 //!
 //! * `rounds`: New messages run at the same time, and so do redelivered ones after them. SQS does not say whether a
-//!   message has stopped the process before, so a message runs alone on a few of its deliveries.
+//!   message has stopped the process before, so a message runs alone on a few of its deliveries, and in a new process.
 //! * `durations`: A record starts only if it will probably finish before the deadline.
 //! * `retry_delay`: The delay of a failed message doubles with each delivery. A message that has not failed returns sooner.
 //! * `gaps`: An event that waits for earlier ones has not failed. It returns when its turn is near.

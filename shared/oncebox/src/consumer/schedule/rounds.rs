@@ -11,20 +11,23 @@ pub(in crate::consumer) struct Rounds<'a> {
     pub overdue: Vec<&'a OrderedGroup<'a>>,
     /// First deliveries, which run at the same time.
     pub new: Vec<&'a OrderedGroup<'a>>,
-    /// These run one message at a time.
-    pub alone: Vec<&'a OrderedGroup<'a>>,
-    /// The other redeliveries, which run at the same time.
+    /// Redeliveries that run at the same time.
     pub redelivered: Vec<&'a OrderedGroup<'a>>,
+    /// These may have stopped the process before, so they run one message at a time.
+    pub alone: Vec<&'a OrderedGroup<'a>>,
 }
 
 impl<'a> Rounds<'a> {
-    pub(in crate::consumer) fn plan(groups: &'a [OrderedGroup<'a>], now: Timestamp) -> Self {
+    /// `is_new_process` says that this process has not finished a batch yet. While messages stop processes, most are new.
+    pub(in crate::consumer) fn plan(groups: &'a [OrderedGroup<'a>], is_new_process: bool, now: Timestamp) -> Self {
         let mut rounds = Self::default();
         for group in groups {
             match group.receive_count() {
                 1 => rounds.new.push(group),
+                // The third delivery finishes the messages before one that stops the process, and the fourth those behind it.
+                3 | 4 => rounds.alone.push(group),
+                5.. if is_new_process => rounds.alone.push(group),
                 count if is_overdue(count) => rounds.overdue.push(group),
-                count if runs_alone(count) => rounds.alone.push(group),
                 _ => rounds.redelivered.push(group),
             }
         }
@@ -38,13 +41,7 @@ impl<'a> Rounds<'a> {
     }
 }
 
-/// Returns whether a message runs alone on this delivery, which is safe from its neighbours but slow.
-///
-/// If a message stops the process, the third delivery finishes the neighbours before it, and the fourth those behind it.
-pub(super) fn runs_alone(receive_count: u32) -> bool {
-    matches!(receive_count, 3 | 4) || is_overdue(receive_count)
-}
-
-fn is_overdue(receive_count: u32) -> bool {
+/// Returns whether this is one of the later deliveries on which a message always runs alone.
+pub(super) fn is_overdue(receive_count: u32) -> bool {
     receive_count.is_multiple_of(8)
 }
