@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::de::IgnoredAny;
 
-use super::json::{Json, Reading};
+use super::json::{HasHandler, Json, Reading};
 use super::message::RawMessage;
 use super::s3::{event as s3_event, records as s3_records};
 use crate::event::body::event_bus_detail;
@@ -78,9 +78,9 @@ impl Decoder {
     }
 
     /// Returns the events, or why the decoder does not take the message.
-    fn read(&self, message: &RawMessage<'_>) -> Result<Events, String> {
+    fn read(&self, message: &RawMessage<'_>, has_handler: HasHandler<'_>) -> Result<Events, String> {
         match &self.0 {
-            Format::Json(json) => match json.read(message) {
+            Format::Json(json) => match json.read(message, has_handler) {
                 Reading::Event(event) => Ok(vec![Ok(event.into())]),
                 Reading::Invalid(problem) => Ok(vec![Err(Malformed::Explained(problem))]),
                 Reading::Other(reason) => Err(reason),
@@ -122,23 +122,23 @@ impl Decoders {
     }
 
     /// Returns the events of a message, whose `attributes` are the JSON that Lambda delivers.
-    pub(crate) fn decode(&self, body: &str, attributes: &str) -> Events {
+    pub(crate) fn decode(&self, body: &str, attributes: &str, has_handler: HasHandler<'_>) -> Events {
         let message = || RawMessage::new(body, parse_attributes(attributes));
         match Envelope::from_message_body(body) {
-            Err(problem) if problem.is_other_format() => self.decode_other(&message(), &problem),
+            Err(problem) if problem.is_other_format() => self.decode_other(&message(), &problem, has_handler),
             cloud_event => {
                 let mut claiming = self.0.iter().filter(|decoder| decoder.has_conditions());
-                let claimed = claiming.find_map(|decoder| decoder.read(&message()).ok());
+                let claimed = claiming.find_map(|decoder| decoder.read(&message(), has_handler).ok());
                 claimed.unwrap_or_else(|| vec![cloud_event.map(Arc::new)])
             }
         }
     }
 
-    fn decode_other(&self, message: &RawMessage<'_>, problem: &Malformed) -> Events {
+    fn decode_other(&self, message: &RawMessage<'_>, problem: &Malformed, has_handler: HasHandler<'_>) -> Events {
         let mut reasons = Vec::new();
         let (claiming, others): (Vec<&Decoder>, Vec<&Decoder>) = self.0.iter().partition(|one| one.has_conditions());
         for decoder in claiming.into_iter().chain(others) {
-            match decoder.read(message) {
+            match decoder.read(message, has_handler) {
                 Ok(events) => return events,
                 Err(reason) => reasons.push(reason),
             }

@@ -99,6 +99,13 @@ impl Field {
         (!text.trim().is_empty()).then_some(text)
     }
 
+    /// Returns the value like [`text`](Self::text), and a boolean, a list or an object as JSON.
+    pub(super) fn text_or_json(&self, root: &RawValue, message: &RawMessage<'_>) -> Option<String> {
+        let value = self.value(root, message).filter(|value| value.get() != "null")?;
+        let text = lenient::text(&value).unwrap_or(value.get().into()).into_owned();
+        (!text.trim().is_empty()).then_some(text)
+    }
+
     /// Returns the pointer that finds this field within the value of `outer`, if both are pointers.
     pub(super) fn pointer_within(&self, outer: &Self) -> Option<&str> {
         match (&self.0, &outer.0) {

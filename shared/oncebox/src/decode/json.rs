@@ -28,6 +28,9 @@ pub struct Json {
     extensions: Vec<(String, Field)>,
 }
 
+/// Tells whether the consumer has a handler for an event type. Other types need no data.
+pub(super) type HasHandler<'a> = &'a dyn Fn(&str) -> bool;
+
 /// What a [`Json`] makes of a message.
 pub(super) enum Reading {
     /// The message is not meant for this decoder, for this reason.
@@ -118,6 +121,7 @@ impl Json {
     }
 
     /// Sets where an [extension](crate::event::Message::extension) such as a tenant is. A message can lack it.
+    /// Emitted events inherit it only if `name` has just lower-case letters and digits, as CloudEvents demands.
     pub fn extension(mut self, name: impl Into<String>, field: impl Into<Field>) -> Self {
         self.extensions.push((name.into(), field.into()));
         self
@@ -163,7 +167,7 @@ impl Json {
         if self.is_event_bridge { "the EventBridge decoder".to_owned() } else { format!("the decoder {}", self.source) }
     }
 
-    pub(super) fn read(&self, message: &RawMessage<'_>) -> Reading {
+    pub(super) fn read(&self, message: &RawMessage<'_>, has_handler: HasHandler<'_>) -> Reading {
         let named = |problem: String| format!("{} {problem}", self.name());
         let Some(root) = self.root(message) else { return Reading::Other(named("reads another format".to_owned())) };
         let has = |field: &Field, expected: &str| {
@@ -173,14 +177,14 @@ impl Json {
         if let Some((field, value)) = self.conditions.iter().find(|(field, value)| !has(field, value)) {
             return Reading::Other(named(format!("needs {value:?} in {field}")));
         }
-        match self.identify(&root, message).map(|event| self.complete(event, &root, message)) {
+        match self.identify(&root, message).map(|event| self.complete(event, &root, message, has_handler)) {
             Ok(Ok(event)) => Reading::Event(Box::new(event)),
             Err(problem) if !self.has_conditions() => Reading::Other(named(problem)),
             Err(problem) | Ok(Err(problem)) => Reading::Invalid(named(problem)),
         }
     }
 
-    /// Returns the JSON at which pointers start. A body that is not JSON counts as a string.
+    /// Returns the JSON at which pointers start. Plain text counts as a string, but broken JSON does not.
     fn root<'a>(&self, message: &'a RawMessage<'_>) -> Option<Cow<'a, RawValue>> {
         let body = message.body();
         let reads_wrapper = self.is_event_bridge || self.id.as_ref().is_some_and(Field::is_in_detail);
@@ -188,7 +192,11 @@ impl Json {
             // Otherwise `/id` would find EventBridge's id instead of the producer's.
             Some(detail) if !reads_wrapper => Some(Cow::Borrowed(detail)),
             None if self.is_event_bridge || message.is_s3_pointer() => None,
-            _ => lenient::json(body).map(Cow::Borrowed).or_else(|| to_raw_value(body).ok().map(Cow::Owned)),
+            _ => match lenient::json(body) {
+                Some(json) => Some(Cow::Borrowed(json)),
+                None if body.trim_start_matches(['[', ' ', '\t', '\r', '\n']).starts_with('{') => None,
+                None => to_raw_value(body).ok().map(Cow::Owned),
+            },
         }
     }
 
@@ -214,16 +222,26 @@ impl Json {
     }
 
     /// Adds the data and the optional attributes.
-    fn complete(&self, mut event: Envelope, root: &RawValue, message: &RawMessage<'_>) -> Result<Envelope, String> {
-        event.data = self.data.value(root, message).ok_or_else(|| format!("found no data in {}", self.data))?;
+    fn complete(
+        &self,
+        mut event: Envelope,
+        root: &RawValue,
+        message: &RawMessage<'_>,
+        has_handler: HasHandler<'_>,
+    ) -> Result<Envelope, String> {
+        match self.data.value(root, message) {
+            Some(data) => event.data = data,
+            None if has_handler(&event.event_type) => return Err(format!("found no data in {}", self.data)),
+            None => {}
+        }
         event.aggregate_id = self.subject.as_ref().and_then(|field| field.text(root, message)).unwrap_or_default();
         event.cause.traceparent = self.traceparent.text(root, message);
         for (name, field) in &self.extensions {
-            if let Some(value) = field.text(root, message) {
+            if let Some(value) = field.text_or_json(root, message) {
                 event.extensions.insert(name, value);
             }
         }
-        let found = |field: &Option<Field>| field.as_ref()?.text(root, message);
+        let found = |field: &Option<Field>| field.as_ref()?.text_or_json(root, message);
         let invalid = |field: &Option<Field>, expected: &str| {
             format!("needs {expected} in {}", field.as_ref().map(Field::to_string).unwrap_or_default())
         };

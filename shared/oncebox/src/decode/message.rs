@@ -50,5 +50,8 @@ fn unwrap(body: &str) -> Option<(String, MessageAttributes)> {
         return Some((notification.message.0.into_owned(), attributes.unwrap_or_default()));
     }
     let inner: String = serde_json::from_str(body).ok()?;
-    lenient::json(&inner)?.get().starts_with(['{', '[', '"']).then(|| (inner, MessageAttributes::new()))
+    // A string such as "7" stays a string.
+    lenient::json(&inner)
+        .is_none_or(|json| json.get().starts_with(['{', '[', '"']))
+        .then(|| (inner, MessageAttributes::new()))
 }

@@ -119,7 +119,7 @@ pub(super) fn next_token(json: &str) -> Option<(&str, &str)> {
 
 /// Returns the digits and the exponent, which are the same for `1250`, `1250.0` and `1.25e3`, or `None` if the exponent
 /// is too large.
-fn exact_number(number: &str) -> Option<String> {
+pub(super) fn exact_number(number: &str) -> Option<String> {
     let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
     let (sign, mantissa) = mantissa.strip_prefix('-').map_or(("", mantissa), |mantissa| ("-", mantissa));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));

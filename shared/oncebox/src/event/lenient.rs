@@ -5,10 +5,12 @@ use std::borrow::Cow;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::{Engine, alphabet};
 use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::fmt::rfc2822;
 use jiff::tz::Offset;
 use serde_json::value::RawValue;
 
-use super::content::next_token;
+use super::content::{exact_number, next_token};
 use crate::json;
 
 /// Removes the byte order mark, which .NET and Windows editors write.
@@ -21,10 +23,10 @@ pub(crate) fn json(text: &str) -> Option<&RawValue> {
     serde_json::from_str(without_bom(text)).ok()
 }
 
-/// Returns a string, or the digits of a number, so that `42`, `42.0` and `"42"` are the same id.
+/// Returns a string, or the digits of a number, so that `42`, `42.0`, `4.2E1` and `"42"` are the same id.
 pub(crate) fn text(value: &RawValue) -> Option<Cow<'_, str>> {
     match value.get().as_bytes() {
-        [b'-' | b'0'..=b'9', ..] => Some(Cow::Borrowed(without_zero_fraction(value.get()))),
+        [b'-' | b'0'..=b'9', ..] => Some(as_integer(value.get())),
         _ => json::text(value),
     }
 }
@@ -36,15 +38,27 @@ pub(crate) fn whole_number(text: &str) -> Option<u64> {
 /// Writes each `250.0` of valid JSON as `250`, which integer types accept. Spaces keep the positions of errors.
 pub(crate) fn with_integers(json: &str) -> String {
     let (mut rewritten, mut rest) = (String::with_capacity(json.len()), json);
-    while let Some((_, after)) = next_token(rest) {
-        // The token with the separators before it. Only a number can end in `.0`.
-        let token = rest.get(..rest.len() - after.len()).unwrap_or_default();
-        let kept = without_zero_fraction(token);
-        rewritten.push_str(kept);
-        rewritten.extend(std::iter::repeat_n(' ', token.len() - kept.len()));
+    while let Some((token, after)) = next_token(rest) {
+        let separators = rest.get(..rest.len() - after.len() - token.len()).unwrap_or_default();
+        let is_number = matches!(token.as_bytes(), [b'-' | b'0'..=b'9', ..]);
+        let kept = if is_number { as_integer(token) } else { token.into() };
+        rewritten.extend([separators, &kept]);
+        rewritten.extend(std::iter::repeat_n(' ', token.len().saturating_sub(kept.len())));
         rest = after;
     }
     rewritten
+}
+
+/// Writes a whole JSON number without fraction and exponent. Java writes a `double` of ten million as `1.0E7`.
+fn as_integer(number: &str) -> Cow<'_, str> {
+    if !number.contains(['e', 'E']) {
+        return without_zero_fraction(number).into();
+    }
+    let expand = |exact: String| {
+        let (digits, exponent) = exact.split_once('e').unwrap_or((&exact, "0"));
+        digits.parse::<i128>().ok()?.checked_mul(10_i128.checked_pow(exponent.parse().ok()?)?)
+    };
+    exact_number(number).and_then(expand).map_or(number.into(), |whole| whole.to_string().into())
 }
 
 fn without_zero_fraction(number: &str) -> &str {
@@ -63,10 +77,18 @@ pub(crate) fn base64_text(text: &str) -> Option<String> {
     String::from_utf8(base64(text)?).ok()
 }
 
-/// Reads an RFC 3339 timestamp, one without an offset as UTC, or an epoch time.
+/// Reads an RFC 3339 timestamp, one without an offset as UTC, an epoch time, or another form that has one meaning.
 pub(crate) fn time(text: &str) -> Option<Timestamp> {
     let text = text.trim();
-    text.parse().ok().or_else(|| epoch_time(text)).or_else(|| Offset::UTC.to_timestamp(text.parse().ok()?).ok())
+    let utc = |time| Offset::UTC.to_timestamp(time).ok();
+    text.parse()
+        .ok()
+        .or_else(|| epoch_time(text))
+        .or_else(|| utc(text.trim_end_matches(" UTC").parse().ok()?))
+        .or_else(|| Timestamp::strptime("%F %T%.f %z", text).ok())
+        // NServiceBus
+        .or_else(|| utc(DateTime::strptime("%F %T:%f Z", text).ok()?))
+        .or_else(|| rfc2822::DateTimeParser::new().parse_timestamp(text).ok())
 }
 
 /// Takes the unit from the number of digits, which is certain for the years 2001 to 2286.
