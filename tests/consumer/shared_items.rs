@@ -97,3 +97,17 @@ async fn an_addition_whose_turn_another_consumer_took_is_not_stale() {
     system.deliver(&counts("shipping"), &event(2)).await;
     assert_permanent(system.predict_and_deliver(&counts("shipping"), &event(1)).await, "version_attribute");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_version_attribute_can_be_named_after_the_struct() {
+    let system = System::new();
+    let upsert = async |_: Message<Payment>| {
+        let upsert = Upsert::if_newer("accounts", key(), 8).set_all(&serde_json::json!({"version": 8, "seq": 8}))?;
+        Ok::<_, HandlerError>(upsert.version_attribute("seq"))
+    };
+    assert_eq!(
+        system.deliver(&system.builder("status").on(upsert).build().unwrap(), &event(8)).await,
+        Verdict::Applied
+    );
+    assert_eq!([&system.account()["version"], &system.account()["seq"]], [&number(8); 2]);
+}

@@ -1,10 +1,12 @@
+use std::borrow::Cow;
+
 use aws_sdk_dynamodb::types::AttributeValue;
 
 use crate::dynamodb::Item;
 use crate::dynamodb::attributes::UpdateExpression;
 
 /// The key of an item, and the attributes that a handler sets or adds to.
-#[derive(derive_more::Debug)]
+#[derive(Clone, derive_more::Debug)]
 pub(super) struct ItemUpdate {
     pub(super) table: String,
     #[debug("<{} attributes>", key.len())]
@@ -34,6 +36,15 @@ impl ItemUpdate {
 
     pub(super) fn add(&mut self, name: String, amount: AttributeValue) {
         self.add.push((name, amount));
+    }
+
+    /// Returns this update without setting `name` to `value`.
+    pub(super) fn without(&self, name: &str, value: &AttributeValue) -> Cow<'_, Self> {
+        let mut update = Cow::Borrowed(self);
+        if let Some(position) = self.set.iter().position(|set| set.0 == name && set.1 == *value) {
+            update.to_mut().set.remove(position);
+        }
+        update
     }
 
     pub(super) fn has_additions(&self) -> bool {

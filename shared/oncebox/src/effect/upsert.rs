@@ -76,7 +76,7 @@ impl Upsert {
     /// # Errors
     /// Returns [`NotAnItem`] if `serde_dynamo` cannot convert the value.
     pub fn set_all(mut self, value: &impl Serialize) -> Result<Self, NotAnItem> {
-        self.0.set_all(to_item(value)?);
+        self.0.item.set_all(to_item(value)?);
         Ok(self)
     }
 
@@ -112,7 +112,7 @@ impl UpsertNext {
     /// # Errors
     /// Returns [`NotAnItem`] if `serde_dynamo` cannot convert the value.
     pub fn set_all(mut self, value: &impl Serialize) -> Result<Self, NotAnItem> {
-        self.0.set_all(to_item(value)?);
+        self.0.item.set_all(to_item(value)?);
         Ok(self)
     }
 

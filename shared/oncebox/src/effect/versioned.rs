@@ -49,11 +49,6 @@ impl VersionedWrite {
         Self { item: ItemUpdate::new(table, key), version, attribute: None, is_skip: false }
     }
 
-    pub(super) fn set_all(&mut self, mut attributes: Item) {
-        attributes.retain(|name, value| *name != self.name(VERSION) || *value != number(self.version));
-        self.item.set_all(attributes);
-    }
-
     pub(super) fn write(&self, writer: Writer<'_>, expect: Expect) -> Result<ConditionalWrite, String> {
         let names = [VERSION, EVENT_ID, EVENT_HASH, EVENT_CONSUMER].map(|usual| self.name(usual));
         let [version, event_id, event_hash, event_consumer] = &names;
@@ -62,7 +57,9 @@ impl VersionedWrite {
             .set(event_id, string(writer.event.key()))
             .set(event_hash, string(writer.event.content_hash()))
             .set(event_consumer, string(writer.consumer));
-        let mut update = self.item.write(update, "Upsert", |name| names.iter().any(|reserved| reserved == name))?;
+        // A struct can repeat the version.
+        let item = self.item.without(version, &number(self.version));
+        let mut update = item.write(update, "Upsert", |name| names.iter().any(|reserved| reserved == name))?;
         if matches!(expect, Expect::Previous) {
             update = update.set(&self.name(EVENT_ADVANCED_AT), number(writer.now.as_millisecond()));
             update = update.add(&self.name(EVENT_ADVANCED_BY), AttributeValue::Ss(vec![writer.consumer.to_owned()]));
