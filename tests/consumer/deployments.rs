@@ -5,6 +5,7 @@ use std::sync::Arc;
 use aws_sdk_dynamodb::primitives::Blob;
 use aws_sdk_dynamodb::types::AttributeValue;
 use oncebox::consumer::{Consumer, HandlerError, Verdict};
+use oncebox::dynamodb::Store;
 use oncebox::effect::{Change, Effects, Insert, Upsert};
 use oncebox::event::{Envelope, Message};
 use oncebox::http::{HttpCall, OnUnknown, Provider, Request};
@@ -140,7 +141,7 @@ async fn pay_and_emit(event: Message<Payment>) -> Result<Change, HandlerError> {
 
 #[tokio::test(start_paused = true)]
 async fn a_replay_into_a_restored_item_emits_no_new_ids() {
-    for (has_inbox, replayed) in [(true, Verdict::Duplicate), (false, Verdict::Applied)] {
+    for (has_inbox, keeps_row) in [(true, true), (true, false), (false, false)] {
         let system = System::new();
         let builder = system.builder("payments").on(pay_and_emit);
         let consumer = if has_inbox { builder.inbox("inbox") } else { builder }.build().unwrap();
@@ -148,6 +149,11 @@ async fn a_replay_into_a_restored_item_emits_no_new_ids() {
         let backup = system.account();
         system.deliver(&consumer, &event(2)).await;
         system.memory.put_item("accounts", backup);
+        if !keeps_row {
+            let row = oncebox_testing::item([("pk", oncebox_testing::text("payments#/test#2"))]);
+            system.memory.delete_batch("inbox", vec![row]).await.unwrap();
+        }
+        let replayed = if keeps_row { Verdict::Duplicate } else { Verdict::Applied };
         assert_eq!(system.predict_and_deliver(&consumer, &event(2)).await, replayed);
         let rows = system.memory.items("outbox");
         let ids = rows.iter().map(|row| Envelope::parse(row["body"].as_s().unwrap()).unwrap().id);

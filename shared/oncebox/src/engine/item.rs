@@ -31,11 +31,9 @@ impl Committer {
     /// Commits a change, and the events that it emits in the same transaction.
     pub(crate) async fn change(&self, mut change: Change, delivery: &Delivery<'_>) -> Attempt {
         let mut events = std::mem::take(&mut change.events);
-        if !self.writes_inbox_rows() {
-            // A restored item has forgotten the event, so a replay emits again. The next consumers must see copies.
-            for (position, event) in events.iter_mut().enumerate() {
-                event.id = Some(derived_id(&self.consumer, delivery.event, position));
-            }
+        // A restored item has forgotten the event, so a replay emits again. The next consumers must see copies.
+        for (position, event) in events.iter_mut().enumerate() {
+            event.id = Some(derived_id(&self.consumer, delivery.event, position));
         }
         let change = self.remember(change, delivery);
         match self.write_item(&change, events, delivery).await {
