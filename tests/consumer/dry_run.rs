@@ -131,3 +131,17 @@ async fn without_the_right_to_read_the_answer_is_a_temporary_error() {
     let Verdict::Transient(reason) = test.dry_run(&event_json("1", "a", Pay)).await else { panic!() };
     assert!(reason.contains("GetItem on table \"inbox\""), "{reason}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_event_that_cannot_be_emitted_fails_the_dry_run_too() {
+    let effects = async |event: Message<Payment>| Ok::<_, HandlerError>(Effects::new().emit(Payment::clone(&event)));
+    let change = async |event: Message<Payment>| {
+        Ok::<_, HandlerError>(Change::once("accounts", item([("id", text("a"))])).emit(Payment::clone(&event)))
+    };
+    for test in [Test::new(|builder| builder.on(effects)), Test::new(|builder| builder.on(change))] {
+        let body = event_json("1", "a", Pay);
+        let predicted = test.dry_run(&body).await;
+        assert!(predicted.error().unwrap().contains("no outbox"));
+        assert_eq!(test.deliver(&body).await, predicted);
+    }
+}

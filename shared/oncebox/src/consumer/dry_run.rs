@@ -12,7 +12,7 @@ use super::batch::Consumer;
 use super::handler::{SingleWrite, Work};
 use super::record::Record;
 use crate::dynamodb::Turns;
-use crate::effect::Reads;
+use crate::effect::{Effects, Reads};
 use crate::engine::{Action, Delivery, RecordTrace, Verdict};
 use crate::event::Envelope;
 use crate::json::{self, FromFields, Lenient};
@@ -124,16 +124,20 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
             Ok(handler) => handler.run(Reads::new(committer.database.clone()), self.state.clone()).await,
             Err(verdict) => return verdict,
         };
+        let problem = |effects| committer.check(effects, &delivery).err();
         match self.accept(work, &delivery).await {
-            Ok(Work::Transaction(_)) => Verdict::Applied,
+            Ok(Work::Transaction(effects)) => problem(effects).unwrap_or(Verdict::Applied),
             Ok(Work::Write(SingleWrite(write))) => committer.dry_run(write.as_ref(), &delivery).await,
-            Ok(Work::Change(change)) => {
+            Ok(Work::Change(mut change)) => {
+                if let Some(verdict) = problem(change.events.drain(..).fold(Effects::new(), Effects::emit)) {
+                    return verdict;
+                }
                 committer.dry_run(&committer.remember(change.without_conditions(), &delivery), &delivery).await
             }
             #[cfg(feature = "http")]
             Ok(Work::Call(call)) => self.calls.run(*call, super::calls::Mode::DryRun, committer, &delivery).await,
             #[cfg(feature = "http")]
-            Ok(Work::InsteadOfCall(_)) => Verdict::Applied,
+            Ok(Work::InsteadOfCall(effects)) => problem(effects).unwrap_or(Verdict::Applied),
             Err(verdict) => verdict,
         }
     }

@@ -124,6 +124,14 @@ impl Committer {
         }
     }
 
+    /// Returns why these effects could never be committed, without sending anything.
+    pub(crate) fn check(&self, effects: Effects, delivery: &Delivery<'_>) -> Result<(), Verdict> {
+        let (_, mut actions) = self.outbox_rows(effects.events, delivery).map_err(Verdict::Permanent)?;
+        actions.extend(self.inbox_key(delivery.event, delivery.now).and_then(|key| key.put().ok()));
+        actions.extend(effects.actions.into_iter().map(|(action, _)| action));
+        check_size(&actions).map_err(Verdict::Permanent)
+    }
+
     /// Commits a transaction that adds `rows` to the outbox.
     pub(super) async fn transact(
         &self,
