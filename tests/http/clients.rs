@@ -7,6 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aws_config::SdkConfig;
+use aws_credential_types::credential_fn::provide_credentials_fn;
+use aws_credential_types::provider::SharedCredentialsProvider;
+use aws_credential_types::provider::error::CredentialsError;
 use oncebox::call::{CallError, ClientCall, OnUnknown, Response};
 use oncebox::consumer::{Builder, Consumer, HandlerError, Verdict};
 use oncebox::dynamodb::Database;
@@ -172,4 +175,24 @@ fn an_input_that_cannot_be_stored_is_refused_and_a_large_output_is_not() {
 fn a_consumer_without_a_table_of_pending_calls_does_not_start() {
     let error = consumer(database(MemoryStore::new()), || unreachable!()).build().unwrap_err();
     assert!(error.to_string().contains(".pending_calls("), "{error}");
+}
+
+#[test]
+fn a_call_that_gets_no_credentials_is_retried() {
+    let none = provide_credentials_fn(async || Err(CredentialsError::provider_error("STS is busy")));
+    let config = aws_config(ScriptedTransport::default()).to_builder();
+    let config = config.credentials_provider(SharedCredentialsProvider::new(none)).build();
+    given(move || print_receipt(&config))
+        .when(&paid())
+        .then_transient("STS is busy")
+        .retried()
+        .then_transient("STS is busy");
+}
+
+#[test]
+fn a_number_that_json_cannot_hold_is_not_sent_as_null() {
+    given(|| ClientCall::idempotent("scales", KEY_LIFETIME, Some(f64::NAN), async |_, _| Ok(())))
+        .when(&paid())
+        .then_quarantined(Reason::Permanent, "NaN");
+    assert!(oncebox::http::Request::post("/weights").json(&[f64::INFINITY]).is_err());
 }

@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::{io, iter};
 
+use aws_credential_types::provider::error::CredentialsError;
 use aws_sdk_dynamodb::config::retry::RetryConfig;
 use aws_sdk_dynamodb::config::timeout::TimeoutConfig;
 use aws_sdk_dynamodb::error::{BuildError, ProvideErrorMetadata, SdkError};
@@ -31,7 +32,7 @@ const TEMPORARY_CODES: [&str; 9] = [
 ///
 /// | Error | Outcome |
 /// |---|---|
-/// | no connection, throttling, missing permissions, expired credentials | [not executed](CallError::not_executed) |
+/// | no connection, throttling, missing permissions, missing or expired credentials | [not executed](CallError::not_executed) |
 /// | a request that cannot be built, or any other 4xx except 408, 409 and 425 | [rejected](CallError::rejected) |
 /// | anything else | [unknown](CallError::unknown) |
 #[derive(Debug)]
@@ -72,9 +73,7 @@ impl<E: ProvideErrorMetadata + Error + 'static> From<SdkError<E>> for AwsCallErr
                 }
             }
             SdkError::ConstructionFailure(_) => CallError::rejected(redacted_message(&error)),
-            SdkError::DispatchFailure(_) if was_not_connected(&error) => {
-                CallError::not_executed(redacted_message(&error))
-            }
+            SdkError::DispatchFailure(_) if was_not_sent(&error) => CallError::not_executed(redacted_message(&error)),
             _ => CallError::unknown(redacted_message(&error)),
         })
     }
@@ -92,9 +91,10 @@ impl From<CallError> for AwsCallError {
     }
 }
 
-fn was_not_connected(error: &(dyn Error + 'static)) -> bool {
+fn was_not_sent(error: &(dyn Error + 'static)) -> bool {
     iter::successors(Some(error), |&error| error.source()).any(|source| {
-        source.downcast_ref::<HttpError>().is_some_and(HttpError::is_connect)
+        source.is::<CredentialsError>()
+            || source.downcast_ref::<HttpError>().is_some_and(HttpError::is_connect)
             || source.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
     })
 }

@@ -14,6 +14,7 @@ use super::response::Response;
 use crate::effect::error::HandlerError;
 use crate::effect::{Effects, Reads};
 use crate::engine::Verdict;
+use crate::event::finite;
 use crate::telemetry::redacted_message;
 
 /// Stored in place of the header of the idempotency key, which only the client knows.
@@ -110,7 +111,7 @@ impl ClientCall {
                 call(input, key).await.map(response)
             })
         });
-        let input = serde_json::to_vec(&input).ok();
+        let input = serde_json::to_vec(&input).ok().filter(|_| finite::check(&input).is_ok());
         let function = input.is_some().then_some(function);
         let idempotency = Idempotency::Key { header: KEY_HEADER.to_owned(), lifetime: key_lifetime };
         let plan = Plan::new(Request::through_client(input.unwrap_or_default()), idempotency);
@@ -153,7 +154,7 @@ impl ClientCall {
 
     /// Returns what the protocol needs, or the verdict of a call that can never be made.
     pub(crate) fn into_parts(self) -> Result<(Plan, Target, impl Sender), Verdict> {
-        let not_json = || Verdict::Permanent("the input of the call cannot be written as JSON".to_owned());
+        let not_json = || Verdict::Permanent("the input of the call cannot be written as JSON, such as NaN".to_owned());
         let function = self.function.ok_or_else(not_json)?;
         self.plan.request.check_body().map_err(Verdict::Permanent)?;
         Ok((self.plan, Target { address: self.provider.clone(), name: Some(self.provider), url: None }, function))

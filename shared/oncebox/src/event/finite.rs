@@ -1,10 +1,10 @@
-//! Finds NaN and infinity in an event's data, which `serde_json` writes as `null` without an error.
+//! Finds NaN and infinity in data, which `serde_json` writes as `null` without an error.
 
 use serde::ser::{self, Serialize, Serializer};
 
 /// Why data cannot be written as JSON.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Unwritable {
+pub(crate) enum Unwritable {
     /// It has the name of the innermost field around the number. The keys of a map are payload.
     #[error("has NaN or infinity in {0:?}, which JSON cannot hold; use an Option or a string")]
     NotFinite(&'static str),
@@ -22,7 +22,7 @@ impl ser::Error for Unwritable {
 type Checked<T = ()> = Result<T, Unwritable>;
 
 /// Checks that every number in `data` is finite.
-pub(super) fn check(data: &impl Serialize) -> Checked {
+pub(crate) fn check(data: &impl Serialize) -> Checked {
     data.serialize(Search { field: "data" })
 }
 

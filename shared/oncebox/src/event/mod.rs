@@ -6,7 +6,7 @@ mod content;
 mod emit;
 mod envelope;
 pub(crate) mod extensions;
-mod finite;
+pub(crate) mod finite;
 pub(crate) mod identity;
 pub(crate) mod lenient;
 mod message;
