@@ -1,7 +1,7 @@
 //! Error messages without payload.
 
 use std::error::Error;
-use std::fmt;
+use std::{fmt, iter};
 
 use aws_sdk_dynamodb::error::ErrorMetadata;
 
@@ -36,7 +36,7 @@ pub fn redacted_message(error: &(dyn Error + 'static)) -> String {
             text.push_str(&aws_message(response));
             break;
         }
-        text.push_str(&message_of(error));
+        text.push_str(&with_redacted_sources(error));
         next = error.source();
     }
     text
@@ -61,6 +61,16 @@ impl fmt::Debug for RedactedError<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&redacted_message(self.0))
     }
+}
+
+/// Formats one error, whose message can repeat those of its sources, as `#[error("invalid: {0}")]` does.
+fn with_redacted_sources(error: &(dyn Error + 'static)) -> String {
+    iter::successors(error.source(), |&source| source.source()).fold(message_of(error), |message, source| match source
+        .to_string()
+    {
+        raw if raw.is_empty() => message,
+        raw => message.replace(&raw, &aws_response(source).map_or_else(|| message_of(source), aws_message)),
+    })
 }
 
 /// Formats one error of the chain, without its sources.
@@ -182,6 +192,16 @@ mod tests {
     fn aws(code: &str, message: &str) -> String {
         let meta = ErrorMetadata::builder().code(code).message(message).custom("aws_request_id", "r-1");
         redacted_message(&aws_sdk_dynamodb::operation::get_item::GetItemError::generic(meta.build()))
+    }
+
+    #[test]
+    fn an_error_that_repeats_its_source_is_redacted_too() {
+        #[derive(Debug, thiserror::Error)]
+        #[error("bad order: {0}")]
+        struct BadOrder(#[from] serde_json::Error);
+
+        let message = redacted_message(&BadOrder(serde_json::from_str::<u8>("\"SECRET\"").unwrap_err()));
+        assert!(message.starts_with("bad order: the JSON") && !message.contains("SECRET"), "{message}");
     }
 
     #[test]
