@@ -80,3 +80,15 @@ async fn a_relay_of_fifo_and_standard_destinations_logs_what_that_means() {
     assert!(AssertUnwindSafe(relay::serve(relay)).catch_unwind().await.is_err());
     assert!(logs.text().contains("each event must have exactly one relay"));
 }
+
+#[test]
+fn the_settings_of_a_consumer_take_the_usual_spellings() {
+    let read = |values: [&'static str; 3]| {
+        oncebox::consumer::Config::read(&mut oncebox::config::Reader::new(move |name| {
+            let position =
+                ["INBOX_TABLE", "MAX_RECEIVE_COUNT", "RETRY_DELAY"].iter().position(|known| *known == name)?;
+            Some(values[position].to_owned())
+        }))
+    };
+    assert_eq!(read(["\"inbox\"", "1_000", "false"]), read(["inbox", "1000", "off"]));
+}

@@ -91,7 +91,9 @@ impl Reader {
     }
 
     pub(crate) fn optional<T: FromStr<Err: fmt::Display>>(&mut self, name: &str) -> Option<T> {
-        match parse_value(&self.find(name)?) {
+        let text = self.find(name)?;
+        // Other strings, such as secrets, can really have quotation marks.
+        match parse_value(if name.ends_with("_TABLE") { unquote(&text) } else { &text }) {
             Ok(value) => Some(value),
             Err(error) => {
                 self.report(name, format_args!("is invalid: {error}"));
@@ -109,9 +111,7 @@ pub(crate) fn trim(text: &str) -> &str {
 /// Parses a value as it is written, or else in the spelling that Rust expects. The error says what is expected.
 pub(crate) fn parse_value<T: FromStr<Err: fmt::Display>>(text: &str) -> Result<T, String> {
     let text = trim(text);
-    // Some tools pass on the quotation marks of an environment file.
-    let unquoted =
-        ['"', '\''].into_iter().find_map(|mark| text.strip_prefix(mark)?.strip_suffix(mark)).map_or(text, trim);
+    let unquoted = unquote(text);
     text.parse().or_else(|_| unquoted.parse()).or_else(|error: T::Err| {
         let number = |max: u64| (whole_number(unquoted), format!("use a whole number from 0 to {max}, without a unit"));
         // The errors of these types, such as "invalid digit found in string", do not say what they accept.
@@ -122,10 +122,18 @@ pub(crate) fn parse_value<T: FromStr<Err: fmt::Display>>(text: &str) -> Result<T
             "u32" => number(u32::MAX.into()),
             "u64" | "usize" => (whole_number(unquoted), "use a whole number from 0, without a unit".to_owned()),
             "i32" | "i64" => (whole_number(unquoted), "use a whole number, without a unit".to_owned()),
+            name if name.contains("NonZero") => {
+                (whole_number(unquoted), "use a whole number from 1, without a unit".to_owned())
+            }
             _ => (None, error.to_string()),
         };
         spelling.and_then(|spelling| spelling.parse().ok()).ok_or(expected)
     })
+}
+
+/// Some tools pass on the quotation marks of an environment file.
+fn unquote(text: &str) -> &str {
+    ['"', '\''].into_iter().find_map(|mark| trim(text).strip_prefix(mark)?.strip_suffix(mark)).map_or(text, trim)
 }
 
 fn boolean(text: &str) -> Option<String> {

@@ -1,7 +1,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use crate::config::Reader;
+use crate::config::{Reader, parse_value};
 use crate::inbox::{InboxTable, Retention};
 
 /// The settings of a consumer function, read from environment variables.
@@ -64,7 +64,7 @@ impl Config {
             max_receive_count: reader.parse("MAX_RECEIVE_COUNT"),
             retention: Retention::read(reader),
             queue_url: reader.optional("QUEUE_URL").unwrap_or_default(),
-            retry_delay: reader.optional::<String>("RETRY_DELAY").is_none_or(|value| value != "off"),
+            retry_delay: reader.optional::<String>("RETRY_DELAY").is_none_or(|value| parse_value(&value) != Ok(false)),
             retry_window: Duration::from_secs(3600 * u64::from(reader.parse_or("RETRY_HOURS", 48_u16))),
         }
     }

@@ -106,7 +106,7 @@ impl FromStr for Destination {
     type Err = InvalidRoutes;
 
     fn from_str(address: &str) -> Result<Self, InvalidRoutes> {
-        let address = trim(address);
+        let address = trim(address).trim_end_matches('/');
         let arn: Vec<&str> = address.split(':').collect();
         let (service, max_bytes) = match arn.as_slice() {
             // These parts can be secret, so the address is not repeated.
@@ -147,7 +147,8 @@ fn has_placeholder(address: &str) -> bool {
     let is_account = |account: &str| account.parse::<u64>().is_ok();
     let parts: Vec<&str> = address.split([':', '/']).collect();
     let is_complete = match parts.as_slice() {
-        ["arn", _, _, region, account, ..] => is_region(region) && is_account(account),
+        ["arn", _, _, region, account, ..] => is_region(region) && is_account(account) && !address.contains('['),
+        [_, ""] => false,
         [_, "", "", host, account, name] if host.contains(".amazonaws.") => {
             host.split('.').all(is_region) && is_account(account) && !name.is_empty()
         }

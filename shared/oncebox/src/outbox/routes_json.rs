@@ -50,7 +50,14 @@ pub(super) fn without_spaces(name: &str) -> Cow<'_, str> {
 fn name(written: &str) -> Result<String, String> {
     let name = without_spaces(written);
     let name = name.strip_suffix("/*").unwrap_or(&name);
-    if name.is_empty() || name.contains("${") || name.contains("{{") || (name != "*" && name.contains('*')) {
+    let is_placeholder = name.starts_with(['$', '<']) || name.contains("${") || name.contains("{{");
+    let (aggregate_type, event_type) = name.split_once('/').unwrap_or((name, "*"));
+    if name.is_empty()
+        || event_type.is_empty()
+        || aggregate_type.contains(',')
+        || is_placeholder
+        || (name != "*" && name.contains('*'))
+    {
         return Err(format!(
             "route {written:?} is empty, a placeholder or a pattern; use a name such as \"Order\" or \"Order/OrderPlaced\", \
              or \"*\" for all other events"
