@@ -48,9 +48,17 @@ fn explain<E: DeserializeOwned>(data: &str) -> Option<String> {
         return Some(format!("{} has a field that the type does not allow", place::<E>(&path)));
     }
     Some(match expectation(&message).or_else(|| expected_at::<E>(&path)) {
+        // With `flatten` or `tag`, serde reads an object first, and then no longer knows the field.
+        Some(kind) if expected_at::<E>(&path).is_some_and(|outer| !kind.starts_with(&outer) && is_object(&outer)) => {
+            format!("{} has a field that must be {kind}", place::<E>(&path))
+        }
         Some(kind) => format!("{} must be {kind}", place::<E>(&path)),
         None => format!("{} has a value that the type does not allow", place::<E>(&path)),
     })
+}
+
+fn is_object(expected: &str) -> bool {
+    expected.starts_with("struct ") || expected.contains("tagged enum ")
 }
 
 /// Writes the path, with `*` for every name that is not a field of a struct.
@@ -104,12 +112,19 @@ mod tests {
         state: Option<State>,
         address: Option<std::net::Ipv4Addr>,
         rest: Option<Value>,
+        payment: Option<Payment>,
     }
 
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
     struct Line {
         is_gift: bool,
+    }
+
+    #[derive(Deserialize)]
+    #[serde(tag = "kind")]
+    enum Payment {
+        Card { cents: u64 },
     }
 
     #[derive(Deserialize)]
@@ -131,6 +146,7 @@ mod tests {
             (r#"{"by_mail":{"SECRET":{"is_gift":"SECRET"}}}"#, "the field `by_mail.*.is_gift` must be a boolean"),
             (r#"{"state":"SECRET"}"#, "the field `state` must be `Open` or `Paid`"),
             (r#"{"address":"SECRET"}"#, "the field `address` must be IPv4 address"),
+            (r#"{"payment":{"kind":"Card","cents":"1"}}"#, "the field `payment` has a field that must be u64"),
             (&nested, "it has more than 127 levels of nesting"),
         ] {
             assert_eq!(explain::<Order>(data).as_deref(), Some(expected));
