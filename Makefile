@@ -150,7 +150,7 @@ check-install: infra/cdk/node_modules/.package-lock.json ## install the last com
 
 .PHONY: sim
 sim: ## simulate whole systems with faults: MINUTES=2, SEED=42, CALM=1, MUTANT=list, OUTAGES=1, LOAD=1
-	@cargo build --quiet --workspace --all-targets $(FEATURES)
+	@cargo build --quiet --workspace --bin sim $(FEATURES) --config tests/sim/optimised.toml
 	@target/debug/sim
 
 .PHONY: bench
