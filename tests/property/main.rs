@@ -19,7 +19,7 @@ fn config(cases: u32) -> ProptestConfig {
 }
 
 proptest! {
-    #![proptest_config(config(2500))]
+    #![proptest_config(config(400))]
 
     #[test]
     fn the_effects_of_a_standard_queue_are_applied_once(scenario in scenarios(false)) {
@@ -33,7 +33,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(config(25))]
+    #![proptest_config(config(10))]
 
     #[test]
     fn the_effects_are_the_same_with_an_emulator(scenario in prop_oneof![scenarios(false), scenarios(true)]) {

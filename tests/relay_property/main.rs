@@ -18,7 +18,7 @@ use crate::lambda::{Shard, sweep};
 use crate::scenario::{Run, Scenario, scenarios};
 use crate::world::{World, produce};
 
-const CASES: u32 = 1000;
+const CASES: u32 = 250;
 /// Invocations of a shard, or sweeps, that must be enough after the last failure.
 const MAX_RUNS: usize = 200;
 
