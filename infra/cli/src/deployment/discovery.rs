@@ -4,6 +4,7 @@ use aws_sdk_lambda::types::{EventSourceMappingConfiguration, FunctionConfigurati
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::aws::Aws;
+use super::gaps::Weight;
 use super::scope::Scope;
 use super::system::{CONCURRENT_REQUESTS, Function, Mapping, System, split_qualifier};
 use crate::failure::Failure;
@@ -21,7 +22,7 @@ pub(crate) async fn find(aws: &Aws, scope: &Scope) -> Result<System, Failure> {
     functions.dedup_by(|one, other| one.name == other.name);
     if !functions.is_empty() {
         Ok(System { functions, scope: scope.arguments() })
-    } else if aws.gaps.has_unexpected() {
+    } else if aws.gaps.has(Weight::Doubt) {
         Err(Failure::Failed(aws.gaps.all().join("; ")))
     } else {
         Err(Failure::Usage(
@@ -79,7 +80,7 @@ async fn function(
     let own: Vec<_> = mappings.iter().filter(|mapping| target(mapping).0 == function.arn).collect();
     if let Some(qualifier) = own.iter().find_map(|mapping| target(mapping).1) {
         // A version keeps the settings with which it was published.
-        let version = aws.gaps.note(configuration(aws, &function.name, Some(qualifier)).await);
+        let version = aws.gaps.note_detail(configuration(aws, &function.name, Some(qualifier)).await);
         function = version.and_then(|version| decrypted(aws, &version)).unwrap_or(function);
         function.qualifier = Some(qualifier.to_owned());
     }
@@ -113,8 +114,9 @@ async fn mapping(aws: &Aws, listed: &EventSourceMappingConfiguration) -> Mapping
     let mut mapping = Mapping::new(listed);
     if !mapping.has_filter && listed.kms_key_arn().is_some_and(|key| !key.is_empty()) {
         let whole = aws.lambda.get_event_source_mapping().uuid(&mapping.id).send().await;
-        let whole =
-            aws.gaps.note(whole.map_err(Failure::of(format!("read the encrypted filter on {}", mapping.source))));
+        let whole = aws
+            .gaps
+            .note_detail(whole.map_err(Failure::of(format!("read the encrypted filter on {}", mapping.source))));
         mapping.has_filter = whole.is_none_or(|whole| {
             whole.filter_criteria_error().is_some()
                 || whole.filter_criteria().is_some_and(|criteria| !criteria.filters().is_empty())

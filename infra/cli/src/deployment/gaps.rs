@@ -8,35 +8,56 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::failure::Failure;
 
-/// The gaps of one answer, each with whether it decides the exit status.
+/// The gaps of one answer.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Gaps(Arc<Mutex<BTreeMap<String, bool>>>);
+pub(crate) struct Gaps(Arc<Mutex<BTreeMap<String, Weight>>>);
+
+/// What a gap means for the exit status.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Weight {
+    /// The status stays.
+    Expected,
+    /// The gap can hide a problem, so the status is not 0.
+    Doubt,
+    /// The command has failed, whatever else it has found.
+    Failure,
+}
 
 impl Gaps {
-    /// Returns the value, or notes why there is none.
+    /// Returns a value that the answer needs, or notes why there is none.
     pub(crate) fn note<T>(&self, result: Result<T, Failure>) -> Option<T> {
+        result.map_err(|failure| self.insert(failure.to_string(), Weight::Failure)).ok()
+    }
+
+    /// Returns a value that refines the answer, or notes why there is none.
+    pub(crate) fn note_detail<T>(&self, result: Result<T, Failure>) -> Option<T> {
         result.map_err(|failure| self.add(failure.to_string())).ok()
     }
 
-    /// Notes something that the answer needed.
+    /// Notes something that can hide a problem.
     pub(crate) fn add(&self, gap: String) {
-        self.lock().insert(gap, true);
+        self.insert(gap, Weight::Doubt);
     }
 
-    /// Notes something that a correct system can also have, such as a queue of another account. The exit status stays.
+    /// Notes something that a correct system can also have, such as a queue of another account.
     pub(crate) fn add_expected(&self, gap: String) {
-        self.lock().entry(gap).or_default();
+        self.insert(gap, Weight::Expected);
     }
 
     pub(crate) fn all(&self) -> Vec<String> {
         self.lock().keys().cloned().collect()
     }
 
-    pub(crate) fn has_unexpected(&self) -> bool {
-        self.lock().values().any(|is_unexpected| *is_unexpected)
+    /// Returns whether a gap has at least this weight.
+    pub(crate) fn has(&self, weight: Weight) -> bool {
+        self.lock().values().any(|own| *own >= weight)
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, bool>> {
+    fn insert(&self, gap: String, weight: Weight) {
+        self.lock().entry(gap).and_modify(|known| *known = weight.max(*known)).or_insert(weight);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Weight>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

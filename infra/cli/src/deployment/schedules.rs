@@ -24,9 +24,9 @@ pub(super) async fn scheduled(aws: &Aws, system: &System) -> Result<BTreeSet<Str
     if others.iter().all(|function| function.setting("EVENT_SOURCE").is_some() && !scheduled.is_empty()) {
         return Ok(scheduled);
     }
-    let targets = aws.gaps.note(scheduler_targets(aws).await).unwrap_or_default();
+    let targets = aws.gaps.note_detail(scheduler_targets(aws).await).unwrap_or_default();
     for function in others {
-        if targets.contains(&function.arn) || aws.gaps.note(alias_has_rule(aws, function).await) == Some(true) {
+        if targets.contains(&function.arn) || aws.gaps.note_detail(alias_has_rule(aws, function).await) == Some(true) {
             scheduled.insert(function.name.clone());
         }
     }

@@ -6,7 +6,7 @@ use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;
 
 use crate::commands::report::Report;
-use crate::deployment::gaps::Gaps;
+use crate::deployment::gaps::{Gaps, Weight};
 use crate::failure::{Failure, INTERRUPTED, NO_ANSWER};
 use crate::wording::{is_unprintable, printable};
 
@@ -130,14 +130,13 @@ impl Printer<'_> {
             screen.write(&mut out)?;
         }
         out.flush()?;
+        let decisive = if report.needs_attention() { Weight::Failure } else { Weight::Doubt };
         Ok(if report.is_interrupted() {
             INTERRUPTED
-        } else if report.needs_attention() {
-            1
-        } else if report.judges_system() && self.gaps.has_unexpected() {
+        } else if report.judges_system() && self.gaps.has(decisive) {
             NO_ANSWER
         } else {
-            0
+            u8::from(report.needs_attention())
         })
     }
 }

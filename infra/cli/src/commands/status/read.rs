@@ -128,15 +128,18 @@ async fn consumer(
         Some(arn) => read_queue(aws, system, arn, &mut missing_queues).await?.waiting,
         None => 0,
     };
-    let newest = if is_empty { Ok(None) } else { logs::newest_failure(aws, function).await };
+    // A retry needs no person, so nothing in the log could change the exit status.
+    let reader = aws.without_gaps();
+    let newest = if is_empty { Ok(None) } else { logs::newest_failure(&reader, function).await };
     let log_error = newest.as_ref().err().map(ToString::to_string);
     let retrying =
-        aws.gaps.note(newest).flatten().map(|FailedAttempt { at, event_id, receive_count, error, .. }| Retrying {
+        reader.gaps.note(newest).flatten().map(|FailedAttempt { at, event_id, receive_count, error, .. }| Retrying {
             at,
             event_id,
             receive_count,
             error,
         });
+    reader.gaps.all().into_iter().for_each(|gap| aws.gaps.add_expected(gap));
     let mut actions = Vec::new();
     if let Some(table) = function.setting("QUARANTINE_TABLE").filter(|_| function.is_paused()) {
         actions = aws.gaps.note(audit::find(aws, table, function.owner()).await).unwrap_or_default();
