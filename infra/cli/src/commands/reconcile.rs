@@ -59,7 +59,8 @@ enum State {
     Ignored,
     Applied,
     Quarantined,
-    Unknown,
+    /// With the error, if the consumer has answered with one.
+    Unknown(Option<String>),
     /// Why the consumer has not applied the event.
     Missing(String),
 }
@@ -95,14 +96,17 @@ pub(crate) async fn run(aws: &Aws, system: &System, events: &Events, limit: usiz
             counts.applied += is(&State::Applied);
             counts.quarantined += is(&State::Quarantined);
             counts.received += states.len() - is(&State::Ignored);
-            let unknown = counts.unknown.unwrap_or_default() + is(&State::Unknown);
+            let unknown = counts.unknown.unwrap_or_default()
+                + states.iter().filter(|(_, state)| matches!(state, State::Unknown(_))).count();
             counts.unknown = (unknown > 0).then_some(unknown);
             counts.missing = counts.received - counts.applied - counts.quarantined - unknown;
             for (event, state) in states {
                 match state {
-                    State::Ignored | State::Applied | State::Unknown => {}
+                    State::Ignored | State::Applied | State::Unknown(None) => {}
                     State::Quarantined => comparison.add(event, consumer, "in quarantine".to_owned(), limit),
-                    State::Missing(reason) => comparison.add(event, consumer, reason, limit),
+                    State::Missing(reason) | State::Unknown(Some(reason)) => {
+                        comparison.add(event, consumer, reason, limit)
+                    }
                 }
             }
         }
@@ -128,6 +132,8 @@ async fn state(aws: &Aws, consumer: &Function, event: &StoredEvent, expected: Ex
     {
         return Ok(State::Quarantined);
     }
+    let verdict = if expected.is_new() { "not applied" } else { &expected.verdict };
+    let reason = [verdict, &*expected.error].join(" ").trim_end().to_owned();
     if expected.is_inconclusive() {
         if let Some(key) = &event.key
             && consumer.applied(aws, key).await?.is_some()
@@ -135,10 +141,9 @@ async fn state(aws: &Aws, consumer: &Function, event: &StoredEvent, expected: Ex
             return Ok(State::Applied);
         }
         aws.gaps.add(format!("{} did not say what it has applied: {}", consumer.owner(), expected.cause()));
-        return Ok(State::Unknown);
+        return Ok(State::Unknown((verdict == "transient").then_some(reason)));
     }
-    let reason = if expected.is_new() { "not applied" } else { &expected.verdict };
-    Ok(State::Missing([reason, &*expected.error].join(" ").trim_end().to_owned()))
+    Ok(State::Missing(reason))
 }
 
 impl Comparison {
