@@ -1,11 +1,14 @@
 //! Finds messages in quarantine.
 
+use std::collections::BTreeSet;
+
 use futures::stream::{self, StreamExt, TryStreamExt};
 use oncebox::operations::{EntryKey, Quarantine, Summary};
 use oncebox::outbox::Destination;
 use serde::{Deserialize, Serialize};
 
 use super::aws::Aws;
+use super::occupied::Partitions;
 use super::system::{CONCURRENT_REQUESTS, System};
 use crate::failure::Failure;
 use crate::progress;
@@ -66,14 +69,13 @@ pub(crate) async fn find(
     text: &str,
     consumer: Option<&str>,
 ) -> Result<Vec<(String, Summary)>, Failure> {
-    let mut lookups = Vec::new();
-    for function in &system.functions {
+    let (keys, mut lookups) = (system.event_keys(text), Vec::new());
+    let functions = system.functions.iter().filter(|one| consumer.is_none_or(|consumer| consumer == one.owner()));
+    let partitions = Partitions::scan(aws, system, &keys, functions.clone().count()).await;
+    for function in functions {
         let Some(table) = function.setting("QUARANTINE_TABLE") else { continue };
-        if consumer.is_some_and(|consumer| consumer != function.owner()) {
-            continue;
-        }
         let messages = function.queues().map(|mapping| format!("{}#{text}", mapping.source));
-        let keys = system.event_keys(text).into_iter().chain(messages);
+        let keys = keys.iter().cloned().chain(messages).filter(|key| partitions.may_have(function.owner(), key));
         lookups.extend(keys.map(|key| (table.to_owned(), function.owner().to_owned(), key)));
     }
     let found = stream::iter(lookups).map(|(table, owner, key)| async move {
@@ -81,7 +83,10 @@ pub(crate) async fn find(
         let entries = quarantine.find(&owner, &key).await?;
         Ok::<_, Failure>(entries.into_iter().map(|entry| (table.clone(), entry)).collect::<Vec<_>>())
     });
-    let found: Vec<_> = found.buffered(CONCURRENT_REQUESTS).try_concat().await?;
+    let mut found: Vec<_> = found.buffered(CONCURRENT_REQUESTS).try_concat().await?;
+    // Every source leads to a message of stored format 1.
+    let mut seen = BTreeSet::new();
+    found.retain(|(table, entry)| seen.insert([table, &entry.key.pk, &entry.key.sk].map(String::clone)));
     if !found.is_empty() {
         return Ok(found);
     }

@@ -12,6 +12,7 @@ pub(crate) mod facts;
 pub(crate) mod gaps;
 pub(crate) mod logs;
 pub(crate) mod metrics;
+pub(crate) mod occupied;
 pub(crate) mod outbox;
 pub(crate) mod queue;
 mod schedules;

@@ -65,7 +65,7 @@ impl Ui<'_> {
                 return Err(Failure::Usage("type the id of an event or an entity".into()));
             }
             Request::Trace(Selected { event, .. }) => {
-                let trace = trace::run(aws, &find().await?, event.trim()).await;
+                let trace = trace::run(aws, &find().await?, &event).await;
                 views::story::page(&trace, is_whole(), self.allow_writes)
             }
             Request::Message(Selected { event, consumer, body }) => {

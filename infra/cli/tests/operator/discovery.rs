@@ -97,6 +97,8 @@ async fn an_inbox_in_the_users_table_is_read_by_its_keys() {
         if let Some(settings) = answer.output.pointer_mut("/Functions/0/Environment/Variables") {
             settings["INBOX_PARTITION_KEY"] = json!("PK");
             settings["INBOX_SORT_KEY"] = json!("SK");
+        } else if call.input["RequestItems"]["inbox"]["Keys"][0]["SK"]["S"] == "INBOX" {
+            answer.output["Responses"]["inbox"] = json!([{"PK": {"S": "c0#api#placed"}}]);
         } else if call.input["Key"]["PK"]["S"] == "c0#api#placed" && call.input["Key"]["SK"].is_object() {
             answer.output = json!({"Item": {"processed_at": {"N": "1"}}});
         }
@@ -117,4 +119,17 @@ async fn a_consumer_that_has_lost_its_mapping_is_named() {
     .await;
     let (status, found) = aws.json(&["status"]);
     assert!(status == 3 && found["unread"].to_string().contains("the queue of c0"), "{found}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_role_that_cannot_read_batches_finds_the_same_rows() {
+    let aws = FakeAws::start(1, |call, answer| {
+        answer.is_denied = call.name == "BatchGetItem";
+        if call.input["Key"]["pk"]["S"] == "c0#c0#placed" {
+            answer.output = json!({"Item": {"processed_at": {"N": "1"}}});
+        }
+    })
+    .await;
+    let (status, trace) = aws.json(&["trace", "placed"]);
+    assert_eq!((status, &trace["steps"][1]["what"]), (0, &json!("applied")), "{trace}");
 }

@@ -23,7 +23,7 @@ fn huge_tables(call: &Call, answer: &mut Answer) {
     answer.output = page_of((start..end).map(row));
     if end < rows() {
         answer.output["LastEvaluatedKey"] = json!({"pk": {"S": end.to_string()}});
-    } else {
+    } else if call.input["IndexName"] == "by_owner" {
         // Longer than a page waits before it shows its progress.
         answer.delay = Duration::from_millis(600);
     }
@@ -37,6 +37,7 @@ async fn with_many_rows_each_page_shows_progress_and_needs_little_memory() {
         ("/live", format!("{} events unpublished", rows())),
         ("/quarantine", format!("sends {} messages back", rows())),
         ("/trace?event=7", "The chain stopped at".to_owned()),
+        ("/trace?event=nothing", "search for SOURCE#ID".to_owned()),
         ("/message?event=nothing", "is not in quarantine".to_owned()),
         ("/doctor", "mistakes found".to_owned()),
     ] {

@@ -9,13 +9,12 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use oncebox_testing::{item, text};
-use oncebox_tests::Stack;
 use serde_json::{Value, json};
 
 use crate::support::aws::serve;
 use crate::support::fake::{Call, FakeAws, page_of};
-use crate::support::rows::{event, kept, number_of, put, quarantined};
-use crate::support::tool::{Run, Tool};
+use crate::support::rows::{kept, number_of, quarantined};
+use crate::support::tool::Run;
 
 /// CloudWatch Logs accepts few searches per second, and one log can belong to another team.
 #[tokio::test(flavor = "multi_thread")]
@@ -46,17 +45,60 @@ async fn logs_are_read_one_after_the_other_and_an_unreadable_one_is_noted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_in_a_queue_that_cannot_be_read_is_not_called_lost() {
-    let stack = Stack::start(&["--parameter", "OutboxKeepDays=7"]).unwrap();
-    let tool = Tool::new(&stack, "lost");
-    let mut event = event(1);
-    event.insert("published_at".to_owned(), number_of(1));
-    put(&stack, "outbox", event).await;
-    let advice = "oncebox replay --event event-1 --consumer billing";
-    let before = tool.text(&["trace", "event-1"]);
-    assert!(before.contains(advice), "{before}");
-    stack.sqs.delete_queue().queue_url(stack.name(["queues", "billing"])).send().await.unwrap();
-    let after = tool.text(&["trace", "event-1"]);
-    assert!(after.contains("does not exist or cannot be read") && !after.contains(advice), "{after}");
+    let aws = FakeAws::start(2, |call, answer| {
+        if call.is("Scan", "outbox") {
+            answer.output = page_of([kept("Order#1", "api#placed", None)]);
+        } else if call.input["QueueName"] == "c1" {
+            answer.output = json!({});
+        }
+    })
+    .await;
+    let told = aws.text(&["trace", "placed"]);
+    assert!(told.contains("oncebox replay --event placed --consumer c0"), "{told}");
+    assert!(told.contains("c1 does not exist or cannot be read") && !told.contains("--consumer c1"), "{told}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failure_in_a_shared_log_group_belongs_to_the_consumer_that_it_names() {
+    let aws = FakeAws::start(2, |call, answer| {
+        if let Some(Value::Array(functions)) = answer.output.get_mut("Functions") {
+            for (function, name) in functions.iter_mut().zip(["billing", "mail"]) {
+                function["LoggingConfig"] = json!({"LogGroup": "shared"});
+                function["Environment"]["Variables"]["CONSUMER_NAME"] = json!(name);
+            }
+        } else if call.input["logGroupName"] == "shared" {
+            let line = json!({"error": "down", "spans": [{"event_id": "e-1", "consumer": "mail"}]});
+            answer.output = json!({"events": [{"timestamp": 1, "message": line.to_string()}]});
+        }
+    })
+    .await;
+    assert_eq!(aws.steps("e-1"), ["producer written", "mail failed", "billing no record"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_id_is_found_among_many_sources_with_few_requests() {
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&requests);
+    let aws = FakeAws::start(50, move |call, answer| {
+        counted.fetch_add(["GetItem", "BatchGetItem", "Query", "Scan"].contains(&&*call.name).into(), Ordering::SeqCst);
+        let asks = |pk: &str| call.form.contains(&format!("\"{pk}\""));
+        let (applied, throttled, discarded) = ("c1#c42#e-1", "c2#c42#e-1", "audit#c3#c42#e-1");
+        if call.name == "BatchGetItem" && asks(applied) {
+            answer.output["Responses"]["inbox"] = json!([{"pk": {"S": applied}}]);
+        } else if call.name == "BatchGetItem" && asks(throttled) {
+            answer.output["UnprocessedKeys"] = json!({"inbox": {"Keys": [{"pk": {"S": throttled}}]}});
+        } else if call.is("GetItem", "inbox") && (asks(applied) || asks(throttled)) {
+            answer.output = json!({"Item": {"processed_at": {"N": "1"}, "event_type": {"S": "Changed"}}});
+        } else if call.is("Scan", "quarantine") && call.input["IndexName"].is_null() || asks(discarded) {
+            let row =
+                [("pk", text(discarded)), ("at", number_of(2)), ("user", text("me")), ("action", text("discard"))];
+            answer.output = page_of([item(row)]);
+        }
+    })
+    .await;
+    assert_eq!(aws.steps("e-1")[1..4], ["c1 applied", "c2 applied", "c3 discarded"]);
+    assert_eq!(aws.run(&["quarantine", "show", "e-1"]).status.code(), Some(2));
+    assert!(requests.load(Ordering::SeqCst) < 70, "{requests:?}");
 }
 
 /// Returns a page of a log with one failure of an event of `order-1`.
@@ -96,6 +138,7 @@ TIME (UTC)
     assert!(told.starts_with(expected) && told.contains("oncebox replay --event invoiced --consumer c1"), "{told}");
     assert!(!told.contains("unrelated") && !told.contains("other"), "{told}");
     assert_eq!(aws.text(&["trace", "Order#order-1"]), told);
+    assert_eq!(aws.text(&["trace", " order-1\n"]), told);
     let (status, trace) = aws.json(&["trace", "order-1"]);
     assert_eq!((status, &trace["story"][0]["caused"][0]["emitted_by"]), (1, &json!("c0")));
     assert!(aws.text(&["trace", "2"]).contains("1 event, applied by every consumer."));

@@ -17,8 +17,9 @@ use oncebox::operations::event_key;
 use self::delivery::Delivery;
 use self::search::Lead;
 use self::stored::{Stored, Tables};
-use self::story::{Event, Step, Timeline, Trace, What};
+use self::story::{Event, Step, Timeline, Trace};
 use crate::deployment::aws::Aws;
+use crate::deployment::occupied::Partitions;
 use crate::deployment::outbox;
 use crate::deployment::subscriptions::Subscriptions;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, System};
@@ -33,14 +34,20 @@ pub(crate) async fn run(aws: &Aws, system: &System, text: &str) -> Trace {
     let (subscriptions, rows) = futures::join!(Subscriptions::read(aws, system), outbox::find(aws, system, text));
     let tracer = Tracer { aws, system, subscriptions: aws.gaps.note(subscriptions) };
     let event = match rows.iter().find(|row| row.is(text)) {
-        Some(row) => tracer.event(Lead { target: text.to_owned(), ..Lead::of_row(row.clone()) }).await,
-        None if rows.is_empty() => tracer.message(text).await.or(tracer.event(Lead::guess(text)).await),
+        Some(row) => {
+            tracer.event(Lead { target: text.to_owned(), ..Lead::of_row(row.clone()) }, &Partitions::default()).await
+        }
+        None if rows.is_empty() => tracer.without_row(text).await,
         None => None,
     };
     let mut trace = match event {
         Some(event) => Trace::new(text, vec![event]),
         None => tracer.entity(text, search::find(aws, system, text, rows).await).await,
     };
+    // A pasted id often has spaces around it, but an id can also have its own.
+    if trace.story.is_empty() && !["", text].contains(&text.trim()) {
+        return Box::pin(run(aws, system, text.trim())).await;
+    }
     trace.notes = aws.gaps.all();
     trace
 }
@@ -52,6 +59,24 @@ struct Tracer<'a> {
 }
 
 impl Tracer<'_> {
+    /// Finds a message, or an event that is in no outbox.
+    async fn without_row(&self, text: &str) -> Option<Event> {
+        let lead = Lead::guess(text);
+        let partitions = self.partitions(std::slice::from_ref(&lead)).await;
+        match self.message(text, &partitions).await {
+            None => self.event(lead, &partitions).await,
+            message => message,
+        }
+    }
+
+    /// Searches the quarantine once for all events whose source is unknown.
+    async fn partitions(&self, leads: &[Lead]) -> Partitions {
+        let Self { aws, system, .. } = *self;
+        let unknown = leads.iter().filter(|lead| lead.key.is_none());
+        let keys: Vec<String> = unknown.flat_map(|lead| system.event_keys(&lead.id)).collect();
+        Partitions::scan(aws, system, &keys, system.functions.len()).await
+    }
+
     async fn entity(&self, text: &str, mut leads: Vec<Lead>) -> Trace {
         let system = self.system;
         let deleting: Vec<&str> =
@@ -62,8 +87,9 @@ impl Tracer<'_> {
             causes.retain(|cause| leads.iter().all(|lead| lead.id != *cause));
             leads.extend(causes.iter().map(|cause| Lead::guess(cause)));
         }
+        let partitions = self.partitions(&leads).await;
         let progress = progress::reading("what the consumers did with the events");
-        let events = stream::iter(leads).map(|lead| self.event(lead)).buffered(CONCURRENT_EVENTS);
+        let events = stream::iter(leads).map(|lead| self.event(lead, &partitions)).buffered(CONCURRENT_EVENTS);
         let events: Vec<Option<Event>> = events.inspect(|_| progress.inc(1)).collect().await;
         progress.finish_and_clear();
         let mut trace = Trace::new(text, events.into_iter().flatten().collect());
@@ -85,11 +111,11 @@ impl Tracer<'_> {
     }
 
     /// Asks every function about an event. Returns `None` for a guess that none of them knows.
-    async fn event(&self, mut lead: Lead) -> Option<Event> {
+    async fn event(&self, mut lead: Lead, partitions: &Partitions) -> Option<Event> {
         let Self { aws, system, .. } = *self;
         let keys = lead.key.clone().map_or_else(|| system.event_keys(&lead.id), |key| vec![key]);
         let stored = stream::iter(&system.functions)
-            .map(|function| Tables { aws, system, function, target: &lead.target }.read(&keys));
+            .map(|function| Tables { aws, system, function, partitions, target: &lead.target }.read(&keys));
         let stored: Vec<Stored> = stored.buffered(CONCURRENT_REQUESTS).collect().await;
         lead.key = lead.key.or_else(|| stored.iter().find_map(|one| one.key.clone()));
         if lead.is_guess {
@@ -142,14 +168,11 @@ impl Tracer<'_> {
     }
 
     /// Returns what happened to a message that is no event, which only its own consumer knows.
-    async fn message(&self, target: &str) -> Option<Event> {
+    async fn message(&self, target: &str, partitions: &Partitions) -> Option<Event> {
         let Self { aws, system, .. } = *self;
-        let stored = stream::iter(system.consumers()).map(async |function| {
-            let keys: Vec<String> = function.queues().map(|queue| format!("{}#{target}", queue.source)).collect();
-            Tables { aws, system, function, target }.read(&keys).await.steps
-        });
+        let stored = stream::iter(system.consumers())
+            .map(|function| Tables { aws, system, function, partitions, target }.read_message());
         let mut steps: Vec<Step> = stored.buffered(CONCURRENT_REQUESTS).concat().await;
-        steps.retain(|step| step.what != What::Unread);
         steps.sort_by_key(|step| step.at);
         let timeline = Timeline { event_id: target.to_owned(), steps, ..Timeline::default() };
         (!timeline.steps.is_empty()).then(|| Event { timeline, target: target.to_owned(), ..Event::default() })

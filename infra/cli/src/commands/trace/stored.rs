@@ -8,6 +8,7 @@ use oncebox::quarantine::Reason;
 use super::story::{Step, What};
 use crate::deployment::audit::{self, Action};
 use crate::deployment::aws::Aws;
+use crate::deployment::occupied::{self, Partitions};
 use crate::deployment::system::{Function, System};
 use crate::failure::Failure;
 use crate::shell::{command, quoted};
@@ -26,6 +27,7 @@ pub(super) struct Tables<'a> {
     pub(super) aws: &'a Aws,
     pub(super) system: &'a System,
     pub(super) function: &'a Function,
+    pub(super) partitions: &'a Partitions,
     /// How commands name the event.
     pub(super) target: &'a str,
 }
@@ -33,19 +35,27 @@ pub(super) struct Tables<'a> {
 impl Tables<'_> {
     /// Reads what is stored under the possible keys of the event.
     pub(super) async fn read(self, keys: &[String]) -> Stored {
+        let Self { aws, function, partitions, .. } = self;
+        let (applied, called) =
+            futures::join!(occupied::in_inbox(aws, function, keys), occupied::in_pending_calls(aws, function, keys));
         let (mut stored, mut is_read) = (Stored::default(), true);
         for key in keys {
-            let before = stored.steps.len();
-            for result in [
-                self.inbox(key, &mut stored).await,
-                self.quarantine(key, &mut stored).await,
-                self.pending_call(key, &mut stored).await,
-            ] {
-                is_read &= self.aws.gaps.note(result).is_some();
+            let earlier = std::mem::take(&mut stored.steps);
+            if applied.contains(&key) {
+                is_read &= aws.gaps.note(self.inbox(key, &mut stored).await).is_some();
             }
-            if stored.steps.len() > before {
+            if partitions.may_have(function.owner(), key) {
+                is_read &= aws.gaps.note(self.quarantine(key, &mut stored).await).is_some();
+            }
+            if called.contains(&key) {
+                is_read &= aws.gaps.note(self.pending_call(key, &mut stored).await).is_some();
+            }
+            // Every source leads to a row of stored format 1.
+            stored.steps.retain(|step| !earlier.contains(step));
+            if !stored.steps.is_empty() {
                 stored.key = Some(key.clone());
             }
+            stored.steps.splice(..0, earlier);
         }
         if !is_read && !stored.steps.iter().any(|step| step.what.is_final()) {
             stored.steps.push(Step::new(
@@ -56,6 +66,17 @@ impl Tables<'_> {
             ));
         }
         stored
+    }
+
+    /// Reads what happened to a message that is no event, which only the quarantine can have.
+    pub(super) async fn read_message(self) -> Vec<Step> {
+        let mut stored = Stored::default();
+        for key in self.function.queues().map(|queue| format!("{}#{}", queue.source, self.target)) {
+            if self.partitions.may_have(self.function.owner(), &key) {
+                self.aws.gaps.note(self.quarantine(&key, &mut stored).await);
+            }
+        }
+        stored.steps
     }
 
     async fn inbox(&self, key: &str, stored: &mut Stored) -> Result<(), Failure> {

@@ -1,6 +1,6 @@
 //! A scripted AWS, for what the emulator cannot show: denied requests, aliases, and large logs and tables.
 //!
-//! It has a relay, a sweeper, and consumers `c0`, `c1` and so on, which get every event. Only `c0` emits events.
+//! It has a relay, a sweeper, and consumers `c0`, `c1` and so on, which get every event. Each one is a source too.
 //! Its tables and queues are empty.
 
 use std::process::Command;
@@ -103,7 +103,7 @@ fn usual(call: &Call, consumers: usize) -> Value {
         let mut settings = json!({"OUTBOX_TABLE": "outbox", "QUARANTINE_TABLE": "quarantine", "OUTBOX_KEEP_DAYS": "7"});
         if name.starts_with('c') {
             settings["INBOX_TABLE"] = json!("inbox");
-            settings["EVENT_SOURCE"] = json!(if name == "c0" { name } else { "" });
+            settings["EVENT_SOURCE"] = json!(name);
         } else {
             let queues: Vec<String> = names().map(|name| format!("http://127.0.0.1/1/{name}")).collect();
             settings["ROUTES"] = json!(json!({"*": queues}).to_string());
@@ -125,6 +125,7 @@ fn usual(call: &Call, consumers: usize) -> Value {
             json!({"EventSourceMappings": queues.chain([stream]).collect::<Value>()})
         }
         ["GetQueueUrl"] => json!({"QueueUrl": call.input["QueueName"]}),
+        ["BatchGetItem"] => json!({"Responses": {}}),
         ["DescribeTable"] => json!({"Table": {}}),
         _ => json!({}),
     }
