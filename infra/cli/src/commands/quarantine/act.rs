@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 use oncebox::operations::{Entry, Quarantine, QuarantineError};
 use oncebox::quarantine::{QuarantinedMessage, Reason};
@@ -105,26 +106,33 @@ pub(crate) async fn act(
     let progress = progress::working(selected_cases);
     let mut pace = tokio::time::interval(Duration::from_secs(1) / targets.rate);
     let stopped = Stopped::default();
-    let mut running = FuturesUnordered::new();
+    let (mut running, mut busy) = (FuturesUnordered::new(), BTreeSet::<String>::new());
     let interruption = Interruption::watch();
     for case in selected.cases()? {
         let case = case?;
         // Messages of a FIFO queue are sent in order.
         let limit = if case.is_fifo { 1 } else { CONCURRENT_ACTIONS };
-        while running.len() >= limit {
-            if let Some(outcome) = running.next().await {
-                progress.inc(1);
-                done.add(outcome);
+        loop {
+            // Copies of an event take turns, so that the last one knows that it is the last.
+            let is_free = running.len() < limit && !busy.contains(&case.pk);
+            tokio::select! {
+                _ = pace.tick(), if is_free => break,
+                Some((pk, outcome)) = running.next() => {
+                    busy.remove::<String>(&pk);
+                    progress.inc(1);
+                    done.add(outcome);
+                }
             }
         }
-        pace.tick().await;
         if interruption.is_requested() {
             done.is_interrupted = true;
             break;
         }
-        running.push(carry_out(aws, system, verb, &user, case, &stopped));
+        let pk = case.pk.clone();
+        busy.insert(pk.clone());
+        running.push(carry_out(aws, system, verb, &user, case, &stopped).map(|outcome| (pk, outcome)));
     }
-    while let Some(outcome) = running.next().await {
+    while let Some((_, outcome)) = running.next().await {
         progress.inc(1);
         done.add(outcome);
     }
