@@ -31,10 +31,10 @@ struct Node {
 }
 
 fn event(parent: &Event) -> Node {
-    let Timeline { event_id, event_type, aggregate, steps } = &parent.timeline;
+    let Timeline { event_id, event_type, aggregate, .. } = &parent.timeline;
     let mut caused: Vec<&Event> = parent.caused.iter().collect();
     let mut children = Vec::new();
-    for step @ Step { at, who, what, detail, .. } in steps {
+    for step @ Step { at, who, what, detail, .. } in &parent.shown_steps() {
         let stop = if step.is_stop() { "  ◀ STOPPED HERE" } else { "" };
         let emitted = caused.extract_if(.., |one| *what == What::Applied && one.emitted_by.as_ref() == Some(who));
         let text = format!("{who} {}{stop}  {detail}", what.name());

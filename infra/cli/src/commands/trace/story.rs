@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Serialize, Serializer};
 
 use crate::commands::report::Report;
-use crate::wording::count;
+use crate::wording::{self, count};
 
 /// The story of an event or of an entity.
 #[derive(Debug, Default, Serialize)]
@@ -13,7 +13,7 @@ pub(crate) struct Trace {
     /// The only event, or the only one that has failed.
     #[serde(flatten)]
     focus: Timeline,
-    /// Without such an event: those that have failed, or else all.
+    /// Without such an event: those that have failed, or else all, ordered by id.
     events: Vec<Listed>,
     /// The events that no other event of the story has caused, the oldest first.
     pub(crate) story: Vec<Event>,
@@ -139,6 +139,22 @@ impl Event {
         self.timeline.steps.iter().find_map(|step| step.at)
     }
 
+    /// Returns the steps for people. The relay records a publication afterwards, so a consumer's time can be the earlier one.
+    pub(crate) fn shown_steps(&self) -> Vec<Step> {
+        let mut steps = self.timeline.steps.clone();
+        let deliveries = steps.iter().filter(|step| {
+            matches!(step.what, What::Applied | What::Call | What::Failed | What::FailedEarlier | What::Quarantined)
+        });
+        if let Some(delivered) = deliveries.filter_map(|step| step.at).min()
+            && let Some(published) = steps.iter_mut().find(|step| step.what == What::Published)
+            && let Some(recorded) = published.at.filter(|recorded| *recorded > delivered)
+        {
+            published.at = self.written_at().max(Some(delivered));
+            published.detail = format!("by then; recorded at {}", wording::time(recorded));
+        }
+        steps
+    }
+
     fn listed(&self) -> Listed {
         let Timeline { event_id, event_type, steps, .. } = self.timeline.clone();
         let problem = steps.iter().find_map(|Step { who, what, detail, .. }| match what {
@@ -174,6 +190,7 @@ impl Trace {
             [only] => trace.focus = only.timeline.clone(),
             several => trace.events = several.iter().map(|event| event.listed()).collect(),
         }
+        trace.events.sort_by(|one, other| one.event_id.cmp(&other.event_id));
         let mut seen = BTreeSet::new();
         let advice = events.iter().flat_map(|event| &event.timeline.steps).map(|step| &step.next);
         trace.next = advice.filter(|next| seen.insert(*next)).flatten().cloned().collect();
@@ -242,6 +259,23 @@ mod tests {
             |&(id, cause): &(&str, &str)| Event { id: id.into(), caused_by: Some(cause.into()), ..Event::default() };
         let trace = Trace::new("order", events.iter().map(event).collect());
         trace.all().iter().map(|(event, cause)| format!("{}>{}", cause.map_or("", |one| &one.id), event.id)).collect()
+    }
+
+    #[test]
+    fn the_list_of_events_is_ordered_by_id() {
+        let event =
+            |id: &str| Event { timeline: Timeline { event_id: id.into(), ..Timeline::default() }, ..Event::default() };
+        assert_eq!(Trace::new("order", vec![event("b"), event("a")]).events[0].event_id, "a");
+    }
+
+    #[test]
+    fn an_event_is_not_shown_as_published_after_it_was_applied() {
+        for (recorded, shown, detail) in [(2, 2, ""), (9, 5, "by then; recorded at 1970-01-01 00:00:00.009")] {
+            let steps = [(1, What::Written), (recorded, What::Published), (5, What::Applied)];
+            let steps = steps.map(|(at, what)| Step::new(Some(at), "", what, "")).into();
+            let event = Event { timeline: Timeline { steps, ..Timeline::default() }, ..Event::default() };
+            assert_eq!(event.shown_steps()[1], Step::new(Some(shown), "", What::Published, detail));
+        }
     }
 
     #[test]

@@ -40,7 +40,7 @@ pub(crate) fn page(trace: &Trace, is_whole: bool, allow_writes: bool) -> Markup 
 }
 
 fn event(event: &Event, cause: Option<&Event>, axis: &Axis, allow_writes: bool) -> Markup {
-    let Timeline { event_type, aggregate, steps, .. } = &event.timeline;
+    let Timeline { event_type, aggregate, .. } = &event.timeline;
     html! {
         article.event {
             header {
@@ -56,7 +56,7 @@ fn event(event: &Event, cause: Option<&Event>, axis: &Axis, allow_writes: bool) 
                 }
                 (trace_link(&event.target))
             }
-            ol { @for one in steps { (step(event, one, axis, allow_writes)) } }
+            ol { @for one in &event.shown_steps() { (step(event, one, axis, allow_writes)) } }
         }
     }
 }
