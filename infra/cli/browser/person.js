@@ -21,7 +21,7 @@ export class Person {
     const control = this.page.getByRole(role, { name, exact: true }).first();
     await control.press("Shift+Tab");
     await this.page.keyboard.press("Tab");
-    assert(await control.evaluate((element) => element.matches(":focus-visible")), `the key Tab does not lead to ${name}`);
+    assert(await control.and(this.page.locator(":focus-visible")).count(), `the key Tab does not lead to ${name}`);
     await this.page.keyboard.press(key);
   }
 

@@ -1,4 +1,4 @@
-//! `oncebox quarantine resolve` for a call through a client.
+//! `oncebox quarantine` for calls through a client. A test in `quarantine.rs` runs these cases.
 
 use std::time::Duration;
 
@@ -8,9 +8,11 @@ use oncebox::dynamodb::{Database, DynamoStore};
 use oncebox::effect::Effects;
 use oncebox::event::Message;
 use oncebox::time::Deadline;
-use oncebox_testing::SqsBatch;
+use oncebox_testing::{SqsBatch, item, text};
 use oncebox_tests::{Paid, Stack};
+use serde_json::json;
 
+use crate::support::rows::put;
 use crate::support::tool::{Run, Tool};
 
 async fn send_mail(_: Message<Paid>) -> Result<ClientCall, HandlerError> {
@@ -21,29 +23,56 @@ async fn send_mail(_: Message<Paid>) -> Result<ClientCall, HandlerError> {
     }))
 }
 
-/// The consumer runs in this process, with the name and the tables of the function `notification`.
-#[tokio::test(flavor = "multi_thread")]
-async fn the_output_of_a_resolved_call_reaches_its_effects() {
-    let stack = Stack::start(&[]).unwrap();
-    let (tool, database) = (Tool::new(&stack, "calls"), Database::new(DynamoStore::new(stack.dynamo.clone())));
+/// Returns the verdict of a consumer in this process, which has the name and the tables of the function `notification`.
+async fn deliver(stack: &Stack, source: &str, id: &str) -> &'static str {
+    let database = Database::new(DynamoStore::new(stack.dynamo.clone()));
     let table = |name| stack.name(["tables", name]);
     let consumer =
         Consumer::new("notification", database.clone()).inbox(table("inbox")).quarantine(table("quarantine"));
     let consumer = consumer.pending_calls(table("pending-calls")).on(send_mail).build().unwrap();
-    let event = r#"{"specversion":"1.0","id":"42","source":"order-api","type":"Paid","data":{"account":"a"}}"#;
+    let event =
+        json!({"specversion": "1.0", "id": id, "source": source, "type": "Paid", "data": {"account": "a"}}).to_string();
     let queue = stack.name(["queues", "notification"]);
     let batch = SqsBatch::standard(queue.rsplit('/').next().unwrap())
-        .record("m-1", event)
+        .record("m-1", event.as_str())
         .to_json()
         .replace("eu-central-1", "us-east-1");
-    let deliver = async || {
-        let deadline = Deadline::after(database.now(), Duration::from_secs(300));
-        consumer.process(&batch, deadline).await.unwrap()[0].verdict.name()
-    };
+    let deadline = Deadline::after(database.now(), Duration::from_secs(300));
+    consumer.process(&batch, deadline).await.unwrap()[0].verdict.name()
+}
 
-    assert_eq!(deliver().await, "unknown");
+async fn is_pending(stack: &Stack, key: &str) -> bool {
+    !stack.item("pending-calls", ["pk", &format!("notification#{key}")]).await.is_empty()
+}
+
+pub(crate) async fn the_output_of_a_resolved_call_reaches_its_effects(stack: &Stack, tool: &Tool<'_>) {
+    assert_eq!(deliver(stack, "order-api", "42").await, "unknown");
     let (status, resolved) =
         tool.json(&["quarantine", "resolve", "42", "--executed", "--body", r#""mail-1""#, "--yes"]);
     assert_eq!((status, resolved["done"].as_u64()), (0, Some(1)), "{resolved}");
-    assert_eq!(deliver().await, "applied");
+    assert_eq!(deliver(stack, "order-api", "42").await, "applied");
+}
+
+pub(crate) async fn an_id_of_two_sources_resolves_neither_call(stack: &Stack, tool: &Tool<'_>) {
+    for source in ["order-api", "payment"] {
+        assert_eq!(deliver(stack, source, "twin").await, "unknown");
+    }
+    let resolve = |event| tool.run(&["quarantine", "resolve", event, "--not-executed", "--yes"]);
+    let refused = resolve("twin");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("type SOURCE#ID"), "{refused:?}");
+    assert!(resolve("payment#twin").status.success());
+    assert!(is_pending(stack, "order-api#twin").await && !is_pending(stack, "payment#twin").await);
+}
+
+pub(crate) async fn a_call_is_kept_until_its_last_message_is_discarded(stack: &Stack, tool: &Tool<'_>) {
+    assert_eq!(deliver(stack, "order-api", "copied").await, "unknown");
+    let mut row = stack.items("quarantine").await.remove(0);
+    for copy in ["m-2", "m-3"] {
+        row.extend(item([("sk", text(copy)), ("message_id", text(copy))]));
+        put(stack, "quarantine", row.clone()).await;
+    }
+    for (target, messages, is_kept) in [("m-1", 1, true), ("copied", 2, false)] {
+        assert_eq!(tool.json(&["quarantine", "discard", target, "--yes", "--rate", "1000"]).1["done"], messages);
+        assert_eq!(is_pending(stack, "order-api#copied").await, is_kept, "{target}");
+    }
 }

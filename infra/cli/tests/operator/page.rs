@@ -14,7 +14,7 @@ use crate::support::aws::queue_name;
 use crate::support::fake::{FakeAws, page_of};
 use crate::support::rows::{create_account, create_stock, put, quarantined, write};
 use crate::support::site::Site;
-use crate::support::tool::{Run, Tool, wait_for};
+use crate::support::tool::{Run, Tool, wait_for_row};
 
 /// The folder with the scripts for Chromium.
 const BROWSER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/browser");
@@ -31,8 +31,8 @@ async fn the_page_is_live_and_only_its_own_forms_can_write() {
     assert!(site.get("/").await.text().await.unwrap().contains("<option>billing</option>"));
 
     if Path::new(BROWSER).join("../../../.local/chromium/chromium").exists() {
-        use_browser(&tool, &site, &mail).await;
-        wait_for(&tool, "rejected", "billing applied").await;
+        use_browser(&stack, &site, &mail).await;
+        wait_for_row(&stack, "rejected", "billing applied").await;
         assert!(!tool.text(&["status"]).contains("paused"), "a foreign site has paused a consumer");
     } else {
         assert!(std::env::var_os("CI").is_none(), "there is no Chromium; `make browser` installs it");
@@ -41,7 +41,7 @@ async fn the_page_is_live_and_only_its_own_forms_can_write() {
 
     mail.provider.behave([Behaviour::Cut { work: true }]);
     write(&stack, "PaymentCaptured", "unknown", "a-1").await;
-    wait_for(&tool, "unknown", "notification quarantined").await;
+    wait_for_row(&stack, "unknown", "notification quarantined").await;
     // The entity leads to its event, and the buttons act on that.
     for search in ["unknown", "order-unknown"] {
         let shown = site.get(&format!("/trace?event={search}")).await.text().await.unwrap();
@@ -52,15 +52,15 @@ async fn the_page_is_live_and_only_its_own_forms_can_write() {
     let form = "event=unknown&consumer=notification&status=202&executed=true";
     let (status, done) = site.post("/resolve", form, &site.origin).await;
     assert!(status == 200 && done.contains("resolve: 1 of 1 message"), "{status} {done}");
-    wait_for(&tool, "unknown", "notification applied").await;
+    wait_for_row(&stack, "unknown", "notification applied").await;
 
     let read_only = Site::open(&tool, &["ui"]).await;
     assert_eq!(read_only.post("/switch", "consumer=billing&enable=false", &read_only.origin).await.0, 403);
 }
 
 /// Runs `browser/test.js`, and changes the system when it asks.
-async fn use_browser(tool: &Tool<'_>, site: &Site, mail: &ProviderServer) {
-    let (stack, mut browser) = (tool.stack, Command::new("node"));
+async fn use_browser(stack: &Stack, site: &Site, mail: &ProviderServer) {
+    let mut browser = Command::new("node");
     let browser = browser.arg(Path::new(BROWSER).join("test.js")).arg(&site.address);
     let mut browser = browser.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let mut answer = browser.stdin.take().unwrap();
@@ -72,7 +72,7 @@ async fn use_browser(tool: &Tool<'_>, site: &Site, mail: &ProviderServer) {
             ["lose mail", id] => {
                 mail.provider.behave([Behaviour::Cut { work: true }]);
                 write(stack, "PaymentCaptured", id, "a-1").await;
-                wait_for(tool, id, "notification quarantined").await;
+                wait_for_row(stack, id, "notification quarantined").await;
             }
             ["quarantine", id, reason, error, body] => {
                 let mut row = quarantined(&queue_name(stack), 1);
@@ -81,7 +81,7 @@ async fn use_browser(tool: &Tool<'_>, site: &Site, mail: &ProviderServer) {
                 row.extend(item([("reason", text(reason)), ("detail", text(error)), ("body", text(body))]));
                 put(stack, "quarantine", row).await;
             }
-            ["expect", id, step] => wait_for(tool, id, step).await,
+            ["expect", id, step] => wait_for_row(stack, id, step).await,
             _ => panic!("{words:?}"),
         }
         writeln!(answer).unwrap();

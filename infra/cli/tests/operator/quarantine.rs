@@ -5,10 +5,12 @@ use std::process::{Command, Stdio};
 
 use aws_sdk_dynamodb::primitives::Blob;
 use aws_sdk_dynamodb::types::AttributeValue;
+use futures::FutureExt;
 use oncebox_testing::{item, number, text};
 use oncebox_tests::{Behaviour, ProviderServer, Stack};
 use serde_json::json;
 
+use crate::calls;
 use crate::support::aws::{aws_config, queue_name, unsubscribe};
 use crate::support::rows::{create_account, create_stock, put, quarantined, write};
 use crate::support::tool::{Run, Tool, wait_for};
@@ -136,16 +138,47 @@ async fn each_case_is_explained_and_repaired_with_two_commands() {
     wait_for(&tool, "foreign", "payment failed").await;
 }
 
+/// These cases share a deployment, which takes longer than any of them. Each one begins with an empty quarantine.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_is_no_event_is_found_and_repaired() {
-    let stack = Stack::start(&[]).unwrap();
-    let tool = Tool::new(&stack, "malformed");
-    create_account(&stack, "a-1").await;
+async fn unusual_messages_are_repaired_or_refused() {
+    let stack = &Stack::start(&[]).unwrap();
+    let tool = &Tool::new(stack, "unusual");
+    create_account(stack, "a-1").await;
+    for case in [
+        a_message_that_is_no_event_is_found_and_repaired(stack, tool).boxed_local(),
+        a_forged_message_is_not_sent_to_another_consumer(stack, tool).boxed_local(),
+        a_failed_message_stops_only_its_own_group(stack, tool).boxed_local(),
+        what_arrives_after_the_question_is_not_removed(stack, tool).boxed_local(),
+        a_message_of_stored_format_1_is_found_once(stack, tool).boxed_local(),
+        calls::a_call_is_kept_until_its_last_message_is_discarded(stack, tool).boxed_local(),
+        calls::the_output_of_a_resolved_call_reaches_its_effects(stack, tool).boxed_local(),
+        calls::an_id_of_two_sources_resolves_neither_call(stack, tool).boxed_local(),
+        an_event_whose_destination_was_removed_is_sent_to_its_current_route(stack, tool).boxed_local(),
+    ] {
+        for mut row in stack.items("quarantine").await {
+            row.retain(|name, _| name == "pk" || name == "sk");
+            let delete = stack.dynamo.delete_item().table_name(stack.name(["tables", "quarantine"]));
+            delete.set_key(Some(row)).send().await.unwrap();
+        }
+        case.await;
+    }
+}
+
+async fn a_message_of_stored_format_1_is_found_once(stack: &Stack, tool: &Tool<'_>) {
+    const ID: &str = "01940c1e-7a50-7000-8000-000000000042";
+    let mut row = quarantined(&queue_name(stack), 1);
+    row.extend(item([("pk", text(format!("billing#{ID}"))), ("event_key", text(ID))]));
+    put(stack, "quarantine", row).await;
+    assert_eq!(tool.steps(ID).iter().filter(|step| *step == "billing quarantined").count(), 1);
+    assert_eq!(tool.json(&["quarantine", "discard", ID, "--yes"]).1["selected"], 1);
+}
+
+async fn a_message_that_is_no_event_is_found_and_repaired(stack: &Stack, tool: &Tool<'_>) {
     for body in ["not JSON", "neither is this"] {
         stack.sqs.send_message().queue_url(stack.name(["queues", "billing"])).message_body(body).send().await.unwrap();
     }
     let list = |filter: &[&str]| tool.json(&[&["quarantine", "list", "--consumer", "billing"], filter].concat()).1;
-    stack.wait_for("two messages in quarantine", async || list(&[])["total"] == 2).await;
+    stack.wait_for("two messages in quarantine", async || stack.items("quarantine").await.len() == 2).await;
     // A shell passes this for a variable that is not set.
     assert_eq!(tool.run(&["quarantine", "discard", "", "--yes"]).status.code(), Some(2));
     assert_eq!(list(&[])["total"], 2);
@@ -175,14 +208,11 @@ async fn a_message_that_is_no_event_is_found_and_repaired() {
     let told = [redriven.stdout, redriven.stderr].concat();
     let told = String::from_utf8(told).unwrap();
     assert!(told.contains("redrive: 1 of 1 message") && told.contains("mistyped: no message in quarantine"), "{told}");
-    wait_for(&tool, "repaired", "billing applied").await;
+    wait_for(tool, "repaired", "billing applied").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_forged_message_is_not_sent_to_another_consumer() {
-    let stack = Stack::start(&[]).unwrap();
-    let tool = Tool::new(&stack, "forged");
-    let billing = queue_name(&stack);
+async fn a_forged_message_is_not_sent_to_another_consumer(stack: &Stack, tool: &Tool<'_>) {
+    let billing = queue_name(stack);
     let forged = |name: &str, changes: &[(&str, AttributeValue)]| {
         let mut row = quarantined(&billing, 1);
         let key = text(format!("order-api#{name}"));
@@ -191,12 +221,12 @@ async fn a_forged_message_is_not_sent_to_another_consumer() {
         row
     };
     // A function can write any row whose key begins with its name.
-    put(&stack, "quarantine", forged("other-owner", &[])).await;
-    put(&stack, "quarantine", forged("other-queue", &[("owner", text("inventory"))])).await;
+    put(stack, "quarantine", forged("other-owner", &[])).await;
+    put(stack, "quarantine", forged("other-queue", &[("owner", text("inventory"))])).await;
     let topic = AttributeValue::L(vec![text(stack.name(["topics", "orders"]))]);
     let outbox = text(stack.name(["tables", "outbox"]));
     let destination = [("owner", text("inventory")), ("received_from", outbox), ("destinations", topic)];
-    put(&stack, "quarantine", forged("destination", &destination)).await;
+    put(stack, "quarantine", forged("destination", &destination)).await;
     for (event, error) in [
         ("other-owner", "its key belongs to another function"),
         ("other-queue", "which inventory does not read"),
@@ -209,11 +239,7 @@ async fn a_forged_message_is_not_sent_to_another_consumer() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_event_whose_destination_was_removed_is_sent_to_its_current_route() {
-    let stack = Stack::start(&[]).unwrap();
-    let tool = Tool::new(&stack, "reroute");
-    create_account(&stack, "a-1").await;
+async fn an_event_whose_destination_was_removed_is_sent_to_its_current_route(stack: &Stack, tool: &Tool<'_>) {
     let relay = stack.name(["functions", "outbox-relay"]);
     let body = json!({
         "specversion": "1.0", "id": "moved", "source": "order-api", "type": "OrderPlaced", "subject": "order-1",
@@ -230,7 +256,7 @@ async fn an_event_whose_destination_was_removed_is_sent_to_its_current_route() {
         ("body", text(body.to_string())),
     ];
     row.extend(changes.map(|(name, value)| (name.to_owned(), value)));
-    put(&stack, "quarantine", row).await;
+    put(stack, "quarantine", row).await;
     assert!(tool.text(&["trace", "moved"]).contains("but not accepted by every destination"));
 
     let (status, refused) = tool.json(&["quarantine", "redrive", "moved", "--yes"]);
@@ -240,18 +266,15 @@ async fn an_event_whose_destination_was_removed_is_sent_to_its_current_route() {
     assert!(refused["failed"].to_string().contains(&advice), "{refused}");
     let (status, sent) = tool.json(&["quarantine", "redrive", "moved", "--current-route", "--yes"]);
     assert_eq!((status, &sent["done"]), (0, &json!(1)), "{sent}");
-    wait_for(&tool, "moved", "billing applied").await;
+    wait_for(tool, "moved", "billing applied").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_failed_message_stops_only_its_own_group() {
-    let stack = Stack::start(&[]).unwrap();
-    let tool = Tool::new(&stack, "groups");
+async fn a_failed_message_stops_only_its_own_group(stack: &Stack, tool: &Tool<'_>) {
     // No consumer reads this queue, so each redrive fails.
     for (number, group) in [(1, "a"), (2, "a"), (3, "b"), (4, "a")] {
         let mut row = quarantined("orders.fifo", number);
         row.insert("message_group".to_owned(), text(group));
-        put(&stack, "quarantine", row).await;
+        put(stack, "quarantine", row).await;
     }
     let (_, list) = tool.json(&["quarantine", "list"]);
     let (_, done) = tool.json(&["quarantine", "redrive", list["list"].as_str().unwrap(), "--yes"]);
@@ -262,12 +285,9 @@ async fn a_failed_message_stops_only_its_own_group() {
 }
 
 /// The question is asked on a terminal, which Python provides.
-#[tokio::test(flavor = "multi_thread")]
-async fn what_arrives_after_the_question_is_not_removed() {
-    let stack = Stack::start(&[]).unwrap();
-    let tool = Tool::new(&stack, "question");
-    let queue = queue_name(&stack);
-    put(&stack, "quarantine", quarantined(&queue, 1)).await;
+async fn what_arrives_after_the_question_is_not_removed(stack: &Stack, tool: &Tool<'_>) {
+    let queue = queue_name(stack);
+    put(stack, "quarantine", quarantined(&queue, 1)).await;
     let discard = tool.command(&["quarantine", "discard", "1"]);
     let mut terminal = Command::new("python3");
     terminal
@@ -286,7 +306,7 @@ async fn what_arrives_after_the_question_is_not_removed() {
     // Another event with the same id.
     let mut late = quarantined(&queue, 1);
     late.insert("sk".to_owned(), text("late"));
-    put(&stack, "quarantine", late).await;
+    put(stack, "quarantine", late).await;
     terminal.stdin.take().unwrap().write_all(b"y\n").unwrap();
     std::io::Read::read_to_end(&mut output, &mut shown).unwrap();
     terminal.wait().unwrap();

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
+use oncebox_testing::text;
 use oncebox_tests::Stack;
 use serde_json::Value;
 
@@ -58,7 +59,22 @@ pub(crate) trait Run {
     }
 }
 
+/// Waits for the row that a step leaves, if any. Asking the tool again and again would take the emulator's time.
+pub(crate) async fn wait_for_row(stack: &Stack, event: &str, step: &str) {
+    let (consumer, table) = match step.split_once(' ') {
+        Some((consumer, "applied")) => (consumer, "inbox"),
+        Some((consumer, "quarantined")) => (consumer, "quarantine"),
+        _ => return,
+    };
+    let pk = text(format!("{consumer}#order-api#{event}"));
+    stack
+        .wait_for(&format!("{event}: {step}"), async || stack.items(table).await.iter().any(|row| row["pk"] == pk))
+        .await;
+}
+
+/// Waits until the trace of an event has a step.
 pub(crate) async fn wait_for(tool: &Tool<'_>, event: &str, step: &str) {
+    wait_for_row(tool.stack, event, step).await;
     let has_step = async || tool.steps(event).iter().any(|one| one == step);
     tool.stack.wait_for(&format!("{event}: {step}"), has_step).await;
 }
