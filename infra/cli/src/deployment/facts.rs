@@ -60,6 +60,7 @@ impl Key {
 /// A metric that an alarm watches, and the value of one of its dimensions.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Alarm {
+    pub(crate) namespace: String,
     pub(crate) metric: String,
     pub(crate) of: String,
     pub(crate) fires_without_data: bool,
@@ -143,19 +144,20 @@ async fn alarms(aws: &Aws) -> Result<BTreeSet<Alarm>, Failure> {
     while let Some(page) = pages.next().await {
         for alarm in page.map_err(Failure::of("read the alarms"))?.metric_alarms() {
             let fires_without_data = alarm.treat_missing_data() == Some("breaching");
-            let mut add = |metric: Option<&str>, dimensions: &[Dimension]| {
+            let mut add = |namespace: Option<&str>, metric: Option<&str>, dimensions: &[Dimension]| {
                 let metric = metric.unwrap_or_default();
                 let values = dimensions.iter().filter_map(Dimension::value);
                 alarms.extend(values.map(|of| Alarm {
+                    namespace: namespace.unwrap_or_default().to_owned(),
                     metric: metric.to_owned(),
                     of: of.to_owned(),
                     fires_without_data,
                 }));
             };
-            add(alarm.metric_name(), alarm.dimensions());
+            add(alarm.namespace(), alarm.metric_name(), alarm.dimensions());
             // An alarm on an expression names its metrics here.
             for metric in alarm.metrics().iter().filter_map(|query| query.metric_stat()?.metric()) {
-                add(metric.metric_name(), metric.dimensions());
+                add(metric.namespace(), metric.metric_name(), metric.dimensions());
             }
         }
     }

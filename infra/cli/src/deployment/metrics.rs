@@ -8,7 +8,7 @@ use oncebox::outbox::{Destination, Routes};
 
 use super::aws::Aws;
 use super::queue;
-use super::system::{Function, System};
+use super::system::System;
 use crate::failure::Failure;
 
 /// The minutes that are read, including the one that has begun.
@@ -139,10 +139,6 @@ impl Metrics {
     }
 }
 
-fn namespace(function: &Function) -> &str {
-    function.setting("METRICS_NAMESPACE").unwrap_or("oncebox")
-}
-
 fn queries<'a>(system: &'a System, outboxes: &'a [(&str, Routes)]) -> Vec<Query<'a>> {
     let mut queries = Vec::new();
     for (outbox, routes) in outboxes {
@@ -159,7 +155,7 @@ fn queries<'a>(system: &'a System, outboxes: &'a [(&str, Routes)]) -> Vec<Query<
         }
     }
     for function in &system.functions {
-        let (of, namespace) = (&*function.name, namespace(function));
+        let (of, namespace) = (&*function.name, function.namespace());
         let (metrics, dimension): (&[Metric], _) = if function.is_publisher() {
             (&[Metric::Published, Metric::NotPublished, Metric::Quarantined], ["relay", of])
         } else {

@@ -184,6 +184,11 @@ impl System {
 }
 
 impl Function {
+    /// Returns the namespace of its metrics.
+    pub(crate) fn namespace(&self) -> &str {
+        self.setting("METRICS_NAMESPACE").unwrap_or("oncebox")
+    }
+
     /// Reads a configuration, or returns `None` if the function does not use oncebox.
     pub(super) fn new(configuration: &FunctionConfiguration) -> Option<Self> {
         let environment = configuration.environment().and_then(|environment| environment.variables());
@@ -193,7 +198,7 @@ impl Function {
             .into_iter()
             .flatten()
             .filter(is_known)
-            .map(|(name, value)| (name.clone(), value.trim().to_owned()))
+            .map(|(name, value)| (name.clone(), value.trim().trim_matches(['"', '\'']).to_owned()))
             .collect();
         // The former name of the setting.
         if let Some(table) = settings.remove("REMOTE_TABLE") {

@@ -50,7 +50,13 @@ impl<'a> Doctor<'a> {
     }
 
     pub(super) fn has_alarm(&self, metric: &str, of: &str) -> bool {
-        self.facts.alarms.iter().any(|alarm| alarm.metric == metric && alarm.of == of)
+        // An alarm in another namespace than the function's gets no data.
+        let is_ours = |namespace: &str| {
+            let mut functions = self.facts.system.functions.iter();
+            namespace.starts_with("AWS/")
+                || functions.any(|one| [&*one.name, one.owner()].contains(&of) && one.namespace() == namespace)
+        };
+        self.facts.alarms.iter().any(|alarm| alarm.metric == metric && alarm.of == of && is_ours(&alarm.namespace))
     }
 
     /// Checks that there is an alarm on each metric of a queue or function.

@@ -175,7 +175,12 @@ impl Changed<'_> {
         ];
         let without: Option<String> = self.get("alarms.without");
         let fires_without_data = self.get::<String>("alarms.missing_sweep") == "breaching";
-        let alarms = alarms.map(|(metric, of)| Alarm { metric: metric.into(), of: of.into(), fires_without_data });
+        let alarms = alarms.map(|(metric, of)| Alarm {
+            namespace: if metric.starts_with("Approximate") { "AWS/SQS" } else { "oncebox" }.into(),
+            metric: metric.into(),
+            of: of.into(),
+            fires_without_data,
+        });
         alarms.into_iter().filter(|alarm| Some(&alarm.metric) != without.as_ref()).collect()
     }
 }
