@@ -90,8 +90,12 @@ async fn a_clock_that_goes_back_does_not_delay_the_response() {
 
 #[test]
 fn new_messages_cannot_take_the_time_of_every_redelivery() {
-    for (receive_count, verdicts) in [(7, ["applied", "not_started"]), (8, ["not_started", "applied"])] {
+    for (earlier, receive_count, verdicts) in [
+        (PaySlowly, 7, ["applied", "not_started"]),
+        (PaySlowly, 8, ["not_started", "applied"]),
+        (Pay, 8, ["applied", "not_started"]),
+    ] {
         let batch = [payment("a", PaySlowly), payment("b", PaySlowly).receive_count(receive_count)];
-        payments().when(payment("c", Pay)).timeout(TIMEOUT).when_batch(batch).then_verdicts(verdicts);
+        payments().timeout(TIMEOUT).when(payment("c", earlier)).when_batch(batch).then_verdicts(verdicts);
     }
 }

@@ -234,6 +234,7 @@ async fn a_request_has_at_most_10_messages_with_a_receipt_handle() {
 #[test]
 fn a_new_message_returns_soon_if_one_that_runs_before_it_stops_the_process() {
     let (scenario, queue) = payments_with_delays(false);
-    scenario.when(payment("c", Pay)).when_batch([payment("a", Pay), payment("b", Pay).receive_count(8)]);
+    let after_slow_batch = scenario.timeout(Duration::from_millis(500)).when(payment("c", PaySlowly));
+    after_slow_batch.when_batch([payment("a", Pay), payment("b", Pay).receive_count(8)]);
     assert!(matches!(seconds(&queue)[..], [..=10, (192..)]), "{:?}", queue.delays());
 }

@@ -1,5 +1,5 @@
 use std::collections::HashSet;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::queue::SourceQueue;
 use super::record::{Record, parse_batch};
 use super::result::RecordResult;
 use super::schedule::retry_delay::retries;
-use super::schedule::{Durations, RetryLimits};
+use super::schedule::{Durations, LastBatch, RetryLimits};
 use super::{InvocationError, Queue, report};
 use crate::dynamodb::{Database, Turns};
 use crate::inbox::days;
@@ -37,8 +37,7 @@ pub(super) struct Inner<S> {
     pub(super) response_time: Duration,
     /// The most records that a batch had so far. Lambda does not tell a function its batch size.
     pub(super) largest_batch: AtomicUsize,
-    /// Whether no batch has finished yet.
-    pub(super) is_new_process: AtomicBool,
+    pub(super) last_batch: Mutex<LastBatch>,
 }
 
 impl<S: Clone + Send + Sync + 'static> Consumer<S> {
@@ -91,11 +90,17 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
             unhandled: 0.into(),
         };
         let queue = &SourceQueue::new(self.queue.as_deref(), records, &committer.database, deadline);
-        let is_new_process = self.inner.is_new_process.load(Ordering::Relaxed);
-        let executor =
-            Executor { processor, invocation: &invocation, queue, records, concurrency: *concurrency, is_new_process };
+        let last_batch = || self.inner.last_batch.lock().unwrap_or_else(PoisonError::into_inner);
+        let executor = Executor {
+            processor,
+            invocation: &invocation,
+            queue,
+            records,
+            concurrency: *concurrency,
+            last_batch: *last_batch(),
+        };
         let results = executor.run(&ordered_groups(records, |record| processor.events(record))).await;
-        self.inner.is_new_process.store(false, Ordering::Relaxed);
+        *last_batch() = LastBatch::new(end.remaining(now), end.remaining(committer.database.now()));
         if let Some(outbox) = &committer.outbox {
             let rows = invocation.emitted.into_inner().unwrap_or_else(PoisonError::into_inner);
             outbox.publish(rows, invocation.quarantine_deadline).await;

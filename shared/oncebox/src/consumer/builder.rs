@@ -1,5 +1,5 @@
 use std::num::NonZeroU32;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -158,7 +158,7 @@ impl Consumer {
                 concurrency: 64,
                 response_time: Duration::from_millis(200),
                 largest_batch: 0.into(),
-                is_new_process: true.into(),
+                last_batch: Mutex::default(),
             },
             needs_inbox: false,
             forgets: false,

@@ -8,7 +8,7 @@ use super::process::Invocation;
 use super::queue::SourceQueue;
 use super::record::Record;
 use super::result::RecordResult;
-use super::schedule::{Retry, Rounds, second_runs};
+use super::schedule::{LastBatch, Retry, Rounds, second_runs};
 use crate::engine::Verdict;
 
 pub(super) struct Executor<'a, S> {
@@ -18,8 +18,7 @@ pub(super) struct Executor<'a, S> {
     pub(super) records: &'a [Record<'a>],
     /// How many groups run at the same time.
     pub(super) concurrency: usize,
-    /// Whether this process has not finished a batch yet.
-    pub(super) is_new_process: bool,
+    pub(super) last_batch: LastBatch,
 }
 
 /// What has become of the records so far.
@@ -33,8 +32,7 @@ struct Progress {
 impl<S: Clone + Send + Sync + 'static> Executor<'_, S> {
     /// Returns the result of each record, in the order of the batch.
     pub(super) async fn run(&self, groups: &[OrderedGroup<'_>]) -> Vec<RecordResult> {
-        let Rounds { overdue, new, redelivered, alone } =
-            Rounds::plan(groups, self.is_new_process, self.invocation.now);
+        let Rounds { overdue, new, redelivered, alone } = Rounds::plan(groups, self.last_batch, self.invocation.now);
         let results = vec![RecordResult::new(Verdict::NotStarted); self.records.len()];
         let mut progress = Progress { results, finished: Vec::new() };
         // A process that stops sets no delays, so redelivered messages, and new ones behind them, get theirs in advance.

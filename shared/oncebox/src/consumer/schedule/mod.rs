@@ -20,4 +20,4 @@ pub(super) use durations::Durations;
 pub(super) use gaps::second_runs;
 pub(super) use give_up::RetryLimits;
 pub(super) use retry_delay::Retry;
-pub(super) use rounds::Rounds;
+pub(super) use rounds::{LastBatch, Rounds};

@@ -1,8 +1,28 @@
 //! Which messages of a batch run together.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 
 use crate::consumer::groups::OrderedGroup;
+
+/// How the last batch of this process went, which is all that it knows about the messages around.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::consumer) enum LastBatch {
+    /// The process is new, as most are while messages stop them.
+    #[default]
+    None,
+    Quick,
+    /// It took so long that a redelivered message behind it may have had no time.
+    Slow,
+}
+
+impl LastBatch {
+    /// Some calls can start only in the first fifth of an invocation.
+    pub(in crate::consumer) fn new(available: Duration, remaining: Duration) -> Self {
+        if remaining < available / 5 * 4 { Self::Slow } else { Self::Quick }
+    }
+}
 
 /// The groups of a batch, in the order in which they run.
 #[derive(Debug, Default)]
@@ -18,16 +38,15 @@ pub(in crate::consumer) struct Rounds<'a> {
 }
 
 impl<'a> Rounds<'a> {
-    /// `is_new_process` says that this process has not finished a batch yet. While messages stop processes, most are new.
-    pub(in crate::consumer) fn plan(groups: &'a [OrderedGroup<'a>], is_new_process: bool, now: Timestamp) -> Self {
+    pub(in crate::consumer) fn plan(groups: &'a [OrderedGroup<'a>], last_batch: LastBatch, now: Timestamp) -> Self {
         let mut rounds = Self::default();
         for group in groups {
-            match group.receive_count() {
-                1 => rounds.new.push(group),
+            match (group.receive_count(), last_batch) {
+                (1, _) => rounds.new.push(group),
                 // The third delivery finishes the messages before one that stops the process, and the fourth those behind it.
-                3 | 4 => rounds.alone.push(group),
-                5.. if is_new_process => rounds.alone.push(group),
-                count if is_overdue(count) => rounds.overdue.push(group),
+                (3 | 4, _) | (5.., LastBatch::None) => rounds.alone.push(group),
+                (count, LastBatch::Quick) if is_overdue(count) => rounds.alone.push(group),
+                (count, LastBatch::Slow) if is_overdue(count) => rounds.overdue.push(group),
                 _ => rounds.redelivered.push(group),
             }
         }
