@@ -27,11 +27,15 @@ build-release: ## build the packages to deploy, for arm64 or with ARCH=--x86-64
 	rm -f target/lambda/*/bootstrap
 	PATH="$(CURDIR)/.local/zig/bin:$$PATH" cargo lambda build --release --locked --output-format zip $(or $(ARCH),--arm64)
 
-test: .local/nextest build examples browser $(CDK_TEMPLATE) ## run every test
+.PHONY: test-tools
+test-tools: .local/nextest examples browser $(CDK_TEMPLATE)
 	$(VENV) emulator cargo-lambda sam
+
+test: test-tools build ## run every test
 	cargo test --workspace --doc $(FEATURES)
 	cd infra/local && ../../.local/emulator/bin/python -m unittest discover -s tests -t .
 	cd infra/check && ../../.local/sam/bin/python -m unittest
+	cd infra/dev && ../../.local/emulator/bin/python -m unittest
 	cd infra/local && ../../.local/emulator/bin/python -m tests.starter_test
 	cd infra/local && ../../.local/emulator/bin/python -m tests.localstack_test
 	cd infra/local && ../../.local/emulator/bin/python -m tests.permissions_test

@@ -40,7 +40,7 @@ def ensure(name: str) -> Path:
             print(f"installing {requirements.relative_to(ROOT)} into .local/{name}", file=sys.stderr, flush=True)
             _run([sys.executable, "-m", "venv", "--clear", str(LOCAL / name)])
             _run([str(python_of(name)), "-m", "pip", "install", "--quiet", "--disable-pip-version-check",
-                  "--no-input", "--require-hashes", "--no-deps", "-r", str(requirements)])
+                  "--no-input", "--no-compile", "--require-hashes", "--no-deps", "-r", str(requirements)])
             # Written last, so that an interrupted installation starts again.
             stamp.write_text(wanted)
     return python_of(name)

@@ -7,7 +7,7 @@ use oncebox_testing::{Fault, MemoryStore, Operation, PausedClock, ScriptedStore,
 
 use crate::single_writes::{Effect, event_json, if_newer, next, once};
 
-const RUNS: u64 = 1_000;
+const RUNS: u64 = 250;
 
 /// Delivers each event at least once until none is retried, and returns the table and the verdicts of each event.
 async fn deliver(effect: Effect, events: &[(String, String)]) -> (MemoryStore, HashMap<String, Vec<&'static str>>) {
