@@ -8,7 +8,7 @@ use oncebox::outbox::{Destination, Routes};
 
 use super::aws::Aws;
 use super::queue;
-use super::system::System;
+use super::system::{Function, System};
 use crate::failure::Failure;
 
 /// The minutes that are read, including the one that has begun.
@@ -142,7 +142,7 @@ impl Metrics {
 fn queries<'a>(system: &'a System, outboxes: &'a [(&str, Routes)]) -> Vec<Query<'a>> {
     let mut queries = Vec::new();
     for (outbox, routes) in outboxes {
-        let Some(namespace) = system.relays(outbox).next().map(namespace) else { continue };
+        let Some(namespace) = system.relays(outbox).next().map(Function::namespace) else { continue };
         let topics: BTreeSet<&str> =
             routes.all().map(Destination::address).filter(|to| to.starts_with("arn:")).collect();
         for of in topics {
