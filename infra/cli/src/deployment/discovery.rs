@@ -1,5 +1,6 @@
 //! Finds the functions of the system, and what starts them.
 
+use aws_sdk_lambda::error::ProvideErrorMetadata;
 use aws_sdk_lambda::types::{EventSourceMappingConfiguration, FunctionConfiguration};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
@@ -52,7 +53,10 @@ async fn functions_of(aws: &Aws, stack: &str) -> Result<Vec<String>, Failure> {
     while let Some(stack) = stacks.pop() {
         let mut pages = aws.cloudformation.list_stack_resources().stack_name(&stack).into_paginator().items().send();
         while let Some(resource) = pages.next().await {
-            let resource = resource.map_err(Failure::of(format!("read the stack {stack}")))?;
+            let resource = resource.map_err(|error| match error.code() {
+                Some("ValidationError") => not_found(aws, "stack", &stack),
+                _ => Failure::of(format!("read the stack {stack}"))(error),
+            })?;
             let Some(id) = resource.physical_resource_id() else { continue };
             match resource.resource_type() {
                 Some("AWS::Lambda::Function") => functions.push(id.to_owned()),
@@ -66,8 +70,19 @@ async fn functions_of(aws: &Aws, stack: &str) -> Result<Vec<String>, Failure> {
 
 async fn configuration(aws: &Aws, name: &str, qualifier: Option<&str>) -> Result<FunctionConfiguration, Failure> {
     let request = aws.lambda.get_function().function_name(name).set_qualifier(qualifier.map(str::to_owned));
-    let found = request.send().await.map_err(Failure::of(format!("read the function {name}")))?;
+    let found = request.send().await.map_err(|error| match error.code() {
+        Some("ResourceNotFoundException") if qualifier.is_none() => not_found(aws, "function", name),
+        _ => Failure::of(format!("read the function {name}"))(error),
+    })?;
     found.configuration.ok_or_else(|| Failure::Failed(format!("Lambda returned no configuration of {name}")))
+}
+
+fn not_found(aws: &Aws, kind: &str, name: &str) -> Failure {
+    let region = aws.lambda.config().region().map(ToString::to_string).unwrap_or_default();
+    Failure::Failed(format!(
+        "there is no {kind} {name} in the Region {region}; correct --{kind} or ONCEBOX_{}, or check AWS_REGION and AWS_PROFILE",
+        kind.to_uppercase()
+    ))
 }
 
 /// Reads a function as it gets its messages, or returns `None` if it does not use oncebox.

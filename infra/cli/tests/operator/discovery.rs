@@ -1,7 +1,10 @@
 //! How the tool finds the parts of a system.
 
+use axum::Router;
+use axum::http::StatusCode;
 use serde_json::json;
 
+use crate::support::aws::serve;
 use crate::support::fake::{FUNCTION, FakeAws, page_of};
 use crate::support::rows::kept;
 use crate::support::tool::Run;
@@ -132,4 +135,20 @@ async fn a_role_that_cannot_read_batches_finds_the_same_rows() {
     .await;
     let (status, trace) = aws.json(&["trace", "placed"]);
     assert_eq!((status, &trace["steps"][1]["what"]), (0, &json!("applied")), "{trace}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_stack_or_function_is_named_with_its_region() {
+    let aws = FakeAws::start(0, |_, _| {}).await;
+    for (kind, error) in [
+        ("stack", "<ErrorResponse><Error><Code>ValidationError</Code></Error></ErrorResponse>"),
+        ("function", r#"{"__type": "ResourceNotFoundException"}"#),
+    ] {
+        let endpoint = serve(Router::new().fallback(move || async move { (StatusCode::BAD_REQUEST, error) })).await;
+        let output =
+            aws.command(&["status", &format!("--{kind}"), "shop"]).env("AWS_ENDPOINT_URL", endpoint).output().unwrap();
+        let expected = format!("no {kind} shop in the Region us-east-1; correct --{kind}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(&expected), "{output:?}");
+        assert_eq!(output.status.code(), Some(3));
+    }
 }
