@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::wording;
 
 /// A failing message is retried at least every 15 minutes (`LONGEST_DELAY` of the library), so this time has its last failure.
-const LAST_RETRY_MILLIS: i64 = 1_000_000;
+pub(crate) const LAST_RETRY_MILLIS: i64 = 1_000_000;
 /// How far back logs are searched, which is longer than a message is retried.
 const SEARCHED_MILLIS: i64 = 3 * 86_400_000;
 /// CloudWatch returns many empty pages for a large log group. A search that ends here says so.
@@ -85,19 +85,22 @@ pub(crate) async fn failed_attempts(
     search.found.into_iter().collect()
 }
 
-/// Finds a recent failure of a message that a consumer retries.
-pub(crate) async fn newest_failure(aws: &Aws, function: &Function) -> Result<Option<FailedAttempt>, Failure> {
+/// Finds the last failure of each event in the last `millis`, the newest first, unless it led into quarantine. The error
+/// says why there can be more.
+pub(crate) async fn last_failures(
+    aws: &Aws,
+    function: &Function,
+    millis: i64,
+) -> (Vec<FailedAttempt>, Result<(), Failure>) {
     let mut search = Search::new(aws, function, "record failed");
-    let now = aws.database.now().as_millisecond();
-    // A minute is enough for a busy log.
-    for length in [60_000, LAST_RETRY_MILLIS] {
-        let result = search.read(now - length..=now, |attempt| !attempt.is_quarantined).await;
-        if let Some(newest) = search.found.pop_last() {
-            return Ok(Some(newest));
-        }
-        result?;
-    }
-    Ok(None)
+    let (now, mut retried) = (aws.database.now().as_millisecond(), BTreeSet::<String>::new());
+    let was_retried = |attempt: &FailedAttempt| {
+        retried.extend((!attempt.is_quarantined).then(|| attempt.event_id.clone()));
+        retried.contains(&attempt.event_id)
+    };
+    let result = search.read(now - millis..=now, was_retried).await;
+    let last = search.found.into_iter().rev().filter(|one| retried.remove(&one.event_id) && !one.is_quarantined);
+    (last.collect(), result)
 }
 
 struct Search<'a> {
@@ -126,7 +129,7 @@ impl<'a> Search<'a> {
     async fn read(
         &mut self,
         window: RangeInclusive<i64>,
-        is_searched: impl Fn(&FailedAttempt) -> bool,
+        mut is_searched: impl FnMut(&FailedAttempt) -> bool,
     ) -> Result<(), Failure> {
         let group = self.group;
         let request = self.aws.logs.filter_log_events().log_group_name(group).filter_pattern(&self.pattern);

@@ -61,3 +61,31 @@ async fn a_table_that_cannot_be_read_fails_the_command_whatever_else_it_finds() 
     assert_eq!((status, &found["concerns"][0]["state"]), (3, &json!("paused")));
     assert_eq!(aws.json(&["trace", "order-1"]).0, 3);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_that_was_applied_or_quarantined_since_is_not_called_retried() {
+    for (oldest, state, expected) in
+        [("applied", "Enabled", None), ("open", "Enabled", Some("open")), ("open", "Disabled", Some("open"))]
+    {
+        let aws = FakeAws::start(1, move |call, answer| {
+            let line = |(at, id, quarantined): (i64, &str, bool)| {
+                let line = json!({"error": "503", "event_id": id, "quarantined": quarantined});
+                json!({"timestamp": at, "message": line.to_string()})
+            };
+            if call.name == "GetQueueAttributes" {
+                answer.output = json!({"Attributes": {"ApproximateNumberOfMessages": "1"}});
+            } else if call.name == "FilterLogEvents" {
+                let lines = [(1, oldest, false), (2, "applied", false), (3, "bad", false), (4, "bad", true)];
+                answer.output = json!({"events": lines.map(line)});
+            } else if call.form.contains("c0#c0#applied") {
+                answer.output = json!({"Item": {"processed_at": {"N": "5"}}});
+            } else if let Some(mapping) = answer.output.pointer_mut("/EventSourceMappings/0") {
+                mapping["State"] = json!(state);
+            }
+        })
+        .await;
+        let (_, found) = aws.json(&["status"]);
+        assert_eq!(found["consumers"][0]["retrying"]["event_id"].as_str(), expected, "{found}");
+        assert_eq!(found["concerns"].to_string().contains("retries"), expected.is_some() && state == "Enabled");
+    }
+}

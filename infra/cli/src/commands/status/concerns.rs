@@ -136,7 +136,7 @@ fn of_consumer(consumer: &Consumer, scope: &str) -> Vec<Concern> {
         let next = format!("fix what {name} retries, or ask AWS to raise the quota of messages in flight");
         concerns.push(Concern::problem(name, "near the limit", text, next));
     }
-    if let Some(last) = &consumer.retrying {
+    if let Some(last) = consumer.retrying.as_ref().filter(|_| !consumer.is_paused) {
         let text = format!("{name} retries messages: {}", wording::short(&last.error));
         let trace = format!("{}   # shows what {name} retries", command("trace", &last.event_id, scope));
         concerns

@@ -1,6 +1,6 @@
 //! Reads the figures. A part that cannot be read is left out, and noted as a gap.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::stream::{self, StreamExt};
 use oncebox::operations::StoredEvent;
@@ -12,9 +12,12 @@ use crate::deployment::logs::{self, FailedAttempt};
 use crate::deployment::metrics::{Metric, Metrics};
 use crate::deployment::queue::{self, Queue};
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, Mapping, System};
-use crate::deployment::{audit, cases};
+use crate::deployment::{audit, cases, occupied};
 use crate::failure::Failure;
 use crate::{progress, wording};
+
+/// Failed events of a consumer that are looked up in its inbox.
+const MAX_CHECKED: usize = 20;
 
 pub(crate) async fn run(aws: &Aws, system: &System) -> Health {
     let metrics = aws.gaps.note(Metrics::read(aws, system).await);
@@ -130,7 +133,7 @@ async fn consumer(
     };
     // A retry needs no person, so nothing in the log could change the exit status.
     let reader = aws.without_gaps();
-    let newest = if is_empty { Ok(None) } else { logs::newest_failure(&reader, function).await };
+    let newest = if is_empty { Ok(None) } else { newest_retry(&reader, system, function).await };
     let log_error = newest.as_ref().err().map(ToString::to_string);
     let retrying =
         reader.gaps.note(newest).flatten().map(|FailedAttempt { at, event_id, receive_count, error, .. }| Retrying {
@@ -163,4 +166,39 @@ async fn consumer(
         log_error,
         paused_by,
     })
+}
+
+/// Finds the newest failure of an event that the consumer has not applied since.
+async fn newest_retry(aws: &Aws, system: &System, function: &Function) -> Result<Option<FailedAttempt>, Failure> {
+    let mut checked = BTreeSet::new();
+    // A minute is enough for a busy log.
+    for millis in [60_000, logs::LAST_RETRY_MILLIS] {
+        let (failures, result) = logs::last_failures(aws, function, millis).await;
+        for failure in failures {
+            if !checked.insert(failure.event_id.clone()) {
+                continue;
+            }
+            if checked.len() > MAX_CHECKED {
+                let who = function.owner();
+                aws.gaps.add_expected(format!(
+                    "{who} has applied the last {MAX_CHECKED} events that failed; earlier ones were not checked"
+                ));
+                return Ok(None);
+            }
+            if !is_in_inbox(aws, function, &system.event_keys(&failure.event_id)).await {
+                return Ok(Some(failure));
+            }
+        }
+        result?;
+    }
+    Ok(None)
+}
+
+async fn is_in_inbox(aws: &Aws, function: &Function, keys: &[String]) -> bool {
+    for key in occupied::in_inbox(aws, function, keys).await {
+        if aws.gaps.note(function.applied(aws, key).await).flatten().is_some() {
+            return true;
+        }
+    }
+    false
 }
