@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
+use jiff::Timestamp;
 use oncebox::operations::{Quarantine, StoredEvent};
 use serde::Serialize;
 
@@ -22,6 +23,11 @@ const USUAL_DELAY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Comparison {
+    /// The period in which the events were written, in epoch milliseconds.
+    pub(crate) from: Option<i64>,
+    pub(crate) until: Option<i64>,
+    #[serde(skip)]
+    pub(crate) omits_last_minute: bool,
     pub(crate) written: usize,
     pub(crate) published: usize,
     pub(crate) consumers: BTreeMap<String, Counts>,
@@ -69,9 +75,15 @@ pub(crate) async fn run(aws: &Aws, system: &System, events: &Events, limit: usiz
     let table = kept_outbox(system)?;
     let (replay, routes) = (system.replay(aws, table), system.routes(table));
     let subscriptions = Subscriptions::read(aws, system).await?;
-    let mut comparison = Comparison { scope: system.scope.clone(), ..Comparison::default() };
     let progress = progress::reading("events");
     let until = events.until.or_else(|| aws.database.now().checked_sub(USUAL_DELAY).ok());
+    let mut comparison = Comparison {
+        from: events.from.map(Timestamp::as_millisecond),
+        until: until.map(Timestamp::as_millisecond),
+        omits_last_minute: events.until.is_none(),
+        scope: system.scope.clone(),
+        ..Comparison::default()
+    };
     let (selection, mut start) = (selection(&Events { until, ..events.clone() }), None);
     loop {
         let (events, next) = replay.find(&selection, start).await?;
@@ -141,7 +153,7 @@ async fn state(aws: &Aws, consumer: &Function, event: &StoredEvent, expected: Ex
             return Ok(State::Applied);
         }
         aws.gaps.add(format!("{} did not say what it has applied: {}", consumer.owner(), expected.cause()));
-        return Ok(State::Unknown((verdict == "transient").then_some(reason)));
+        return Ok(State::Unknown((!expected.is_unanswered()).then_some(reason)));
     }
     Ok(State::Missing(reason))
 }

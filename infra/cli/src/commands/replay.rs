@@ -177,6 +177,13 @@ impl<'a> Plan<'a> {
             });
             for (consumer, received, expected) in future::join_all(answers).await {
                 for (event, expected) in received.into_iter().zip(expected) {
+                    if expected.is_unanswered() {
+                        self.aws.gaps.add(format!(
+                            "{} did not say what it will do: {}",
+                            consumer.owner(),
+                            expected.cause()
+                        ));
+                    }
                     replayed.add(consumer.owner(), event, expected);
                 }
             }

@@ -1,5 +1,7 @@
 //! What deployed consumers would do with events.
 
+use std::collections::VecDeque;
+
 use aws_config::timeout::TimeoutConfig;
 use aws_sdk_lambda::primitives::Blob;
 use oncebox::operations::StoredEvent;
@@ -9,6 +11,12 @@ use serde_json::json;
 use super::aws::{Aws, REQUEST_TIMEOUT};
 use super::system::Function;
 use crate::failure::Failure;
+
+/// After this many invocations that ran out of time without any answer, the consumer is not asked again.
+const MAX_FRUITLESS: usize = 3;
+/// What ran out of time is asked again in this many parts.
+const PARTS: usize = 5;
+const OUT_OF_TIME: &str = "its dry run ran out of time; try again, or increase the function's timeout";
 
 /// What a consumer would do with an event now.
 #[derive(Debug, Clone, Deserialize)]
@@ -29,9 +37,25 @@ struct Response {
 #[serde(rename_all = "camelCase", default)]
 struct FunctionError {
     error_type: String,
+    error_message: String,
 }
 
 impl Expected {
+    fn no_answer(error: String) -> Self {
+        Self { verdict: "no_answer".to_owned(), error }
+    }
+
+    fn is_out_of_time(&self) -> bool {
+        self.verdict == "not_started"
+            || self.error == OUT_OF_TIME
+            || self.error.starts_with("the deadline of the invocation passed")
+    }
+
+    /// Returns whether the consumer did not get as far as a result or an error of the event.
+    pub(crate) fn is_unanswered(&self) -> bool {
+        self.verdict == "no_answer" || self.is_out_of_time()
+    }
+
     /// Returns whether the consumer has applied the event, or a newer one that replaces it.
     pub(crate) fn is_applied(&self) -> bool {
         matches!(self.verdict.as_str(), "duplicate" | "stale")
@@ -39,14 +63,14 @@ impl Expected {
 
     /// Returns whether the dry run itself failed, so that it says nothing about the event.
     pub(crate) fn is_inconclusive(&self) -> bool {
-        matches!(self.verdict.as_str(), "no_answer" | "not_started" | "transient")
+        self.is_unanswered() || self.verdict == "transient"
     }
 
     /// Returns why the dry run is inconclusive, in the same words for every event.
     pub(crate) fn cause(&self) -> &str {
         match self.verdict.as_str() {
             "no_answer" => &self.error,
-            "not_started" => "its dry run ran out of time; select fewer events",
+            _ if self.is_out_of_time() => OUT_OF_TIME,
             _ => "its dry run failed; `oncebox replay --dry-run` shows the error",
         }
     }
@@ -63,12 +87,24 @@ impl Expected {
 /// Asks a consumer what it would do with the events of one page. If it does not answer, the verdicts are `no_answer`, and
 /// the error says why.
 pub(crate) async fn ask(aws: &Aws, consumer: &Function, events: &[&StoredEvent]) -> Vec<Expected> {
-    if events.is_empty() {
-        return Vec::new();
+    let mut answers = vec![Expected::no_answer(OUT_OF_TIME.to_owned()); events.len()];
+    let mut open: VecDeque<(&StoredEvent, &mut Expected)> = events.iter().copied().zip(&mut answers).collect();
+    let (mut size, mut fruitless) = (events.len(), 0);
+    while !open.is_empty() && fruitless < MAX_FRUITLESS.min(events.len()) {
+        let before = open.len();
+        let (part, places): (Vec<_>, Vec<_>) = open.drain(..size.min(before)).unzip();
+        let found = invoke(aws, consumer, &part).await;
+        let found = found.unwrap_or_else(|failure| vec![Expected::no_answer(failure.to_string()); part.len()]);
+        for ((event, place), answer) in part.iter().zip(places).zip(found) {
+            *place = answer;
+            if place.is_out_of_time() {
+                size = part.len().div_ceil(PARTS);
+                open.push_back((*event, place));
+            }
+        }
+        fruitless += usize::from(open.len() == before);
     }
-    invoke(aws, consumer, events).await.unwrap_or_else(|failure| {
-        vec![Expected { verdict: "no_answer".to_owned(), error: failure.to_string() }; events.len()]
-    })
+    answers
 }
 
 async fn invoke(aws: &Aws, consumer: &Function, events: &[&StoredEvent]) -> Result<Vec<Expected>, Failure> {
@@ -85,11 +121,17 @@ async fn invoke(aws: &Aws, consumer: &Function, events: &[&StoredEvent]) -> Resu
     match serde_json::from_slice::<Response>(payload) {
         Ok(Response { dry_run }) if dry_run.len() == events.len() => Ok(dry_run),
         _ => {
-            let FunctionError { error_type } = serde_json::from_slice(payload).unwrap_or_default();
-            Err(Failure::Failed(format!(
-                "the function {} did not answer the dry run {error_type}; other languages and older versions never do",
-                consumer.name
-            )))
+            let FunctionError { error_type, error_message } = serde_json::from_slice(payload).unwrap_or_default();
+            let Function { name, log_group, .. } = consumer;
+            Err(Failure::Failed(if error_type == "Sandbox.Timedout" || error_message.contains("Task timed out") {
+                OUT_OF_TIME.to_owned()
+            } else if error_type.starts_with("Runtime.") {
+                format!("the function {name} crashed in the dry run ({error_type}); read the log {log_group}")
+            } else {
+                format!(
+                    "the function {name} did not answer the dry run {error_type}; other languages and older versions never do"
+                )
+            }))
         }
     }
 }

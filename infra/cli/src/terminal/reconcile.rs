@@ -1,11 +1,19 @@
 //! Prints which events were written, published and applied.
 
-use super::screen::{Print, Screen};
+use super::screen::{CHECK_SELECTION, Print, Screen};
 use crate::commands::reconcile::{Comparison, Counts, Difference};
 use crate::wording::{self, count};
 
 impl Print for Comparison {
     fn print(&self, screen: &mut Screen) {
+        let from = self.from.map_or_else(|| "the oldest kept event".to_owned(), wording::time);
+        screen.line(format!("From {from} until {} UTC.", self.until.map(wording::time).unwrap_or_default()));
+        if self.omits_last_minute {
+            screen.line("The last minute is left out, because its events can be on their way; --until changes this.");
+        }
+        if self.written == 0 {
+            return screen.line(format!("No event is selected, so nothing was compared. {CHECK_SELECTION}"));
+        }
         screen.line(format!("{} written, {} published.", count(self.written, "event"), self.published));
         let rows = self.consumers.iter().map(|(consumer, counts)| {
             let Counts { received, applied, quarantined, missing, unknown } = counts;

@@ -1,13 +1,13 @@
 //! Prints what a replay will do, or has done.
 
-use super::screen::{Print, Screen};
+use super::screen::{CHECK_SELECTION, Print, Screen};
 use crate::commands::replay::{Forecast, Replayed};
 use crate::wording::{self, count};
 
 impl Print for Replayed {
     fn print(&self, screen: &mut Screen) {
         if self.events == 0 {
-            return screen.line("No published event is selected.");
+            return screen.line(format!("No published event is selected. {CHECK_SELECTION}"));
         }
         if self.published == 0 && self.failed.is_empty() && !self.is_interrupted {
             screen.line(format!("A replay publishes {} again:", count(self.events, "event")));

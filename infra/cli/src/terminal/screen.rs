@@ -158,6 +158,8 @@ pub(crate) fn explain(report: &impl Print) -> Result<(), Failure> {
 
 /// What a command prints that was only tried.
 pub(crate) const DRY_RUN: &str = "Nothing was done (--dry-run).";
+/// What a command adds that has selected no event.
+pub(crate) const CHECK_SELECTION: &str = "Check the period, and that types and ids are written exactly.";
 
 #[cfg(test)]
 mod tests {

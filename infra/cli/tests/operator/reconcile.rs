@@ -41,3 +41,42 @@ async fn an_event_that_fails_in_the_dry_run_is_unknown_and_listed_with_its_error
     assert_eq!([&found["consumers"]["c0"]["missing"], &found["consumers"]["c0"]["unknown"]], [0, 1]);
     assert_eq!((status, &found["differences"][0]["state"]), (1, &json!("transient not charged yet")), "{found}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_that_runs_out_of_time_is_repeated_in_parts_or_named_as_unread() {
+    let aws = FakeAws::start(4, |call, answer| {
+        if call.is("Scan", "outbox") {
+            answer.output = page_of((0..9).map(|number| kept("Order#1", &format!("api#{number}"), None)));
+        } else if let Some(events) = call.input["dry_run"].as_array().map(Vec::len) {
+            let is = |names: [&str; 2]| names.iter().any(|name| call.name.contains(name));
+            let late =
+                json!({"verdict": "transient", "error": "the deadline of the invocation passed before the commit"});
+            answer.output = if is(["c0", "c1"]) && events <= 2 {
+                json!({"dry_run": vec![json!({"verdict": "duplicate"}); events]})
+            } else if is(["c0", "c2"]) {
+                json!({"errorType": "Sandbox.Timedout"})
+            } else {
+                json!({"dry_run": vec![late; events]})
+            };
+        }
+    })
+    .await;
+    let (status, found) = aws.json(&["reconcile"]);
+    assert_eq!((status, &found["differences_total"]), (3, &json!(0)), "{found}");
+    for (consumer, state) in [("c0", "applied"), ("c1", "applied"), ("c2", "unknown"), ("c3", "unknown")] {
+        assert_eq!(found["consumers"][consumer][state], 9, "{found}");
+    }
+    for report in [found, aws.json(&["replay", "--dry-run"]).1] {
+        assert_eq!(report["unread"].to_string().matches("ran out of time").count(), 2, "{report}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_period_and_an_empty_selection_are_named() {
+    let aws = FakeAws::start(1, |_, _| {}).await;
+    let told = aws.text(&["reconcile", "--type", "Typo", "--from", "2020-12-25 06:55:17.075"]);
+    for expected in ["From 2020-12-25 06:55:17.075 until", "last minute", "nothing was compared"] {
+        assert!(told.contains(expected), "{told}");
+    }
+    assert!(!aws.text(&["reconcile", "--until", "2021-01-01"]).contains("last minute"));
+}
