@@ -20,6 +20,7 @@ impl Print for Trace {
             screen.all_clear(&ending);
         }
         self.limits.iter().for_each(|limit| screen.line(limit));
+        screen.list("Other events of its entity can have stopped. For the whole story", self.whole_story.clone());
         screen.next(self.next.clone());
     }
 }

@@ -142,6 +142,8 @@ TIME (UTC)
     let (status, trace) = aws.json(&["trace", "order-1"]);
     assert_eq!((status, &trace["story"][0]["caused"][0]["emitted_by"]), (1, &json!("c0")));
     assert!(aws.text(&["trace", "2"]).contains("1 event, applied by every consumer."));
+    assert!(aws.text(&["trace", "placed"]).contains("oncebox trace 'Order#order-1'"));
+    assert_eq!(aws.json(&["trace", "placed"]).0, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -174,7 +176,7 @@ async fn a_failure_is_found_after_many_pages_of_a_log_and_an_endless_log_is_name
         })
         .await;
         let told = aws.text(&["trace", "order-1"]);
-        assert!(told.contains(expected) && !told.contains("No event of"), "{told}");
+        assert!(told.contains(expected) && !told.contains("Nothing was found"), "{told}");
     }
 }
 
@@ -197,4 +199,10 @@ async fn an_event_of_another_system_appears_once_and_its_text_stays_text() {
     let suggested = told.lines().find(|line| line.contains("oncebox quarantine redrive")).unwrap();
     let script = format!("oncebox() {{ printf %s \"$3\"; }}; {suggested}");
     assert_eq!(Command::new("bash").args(["-c", &script]).output().unwrap().stdout, format!("/shop#{ID}").as_bytes());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mistyped_id_does_not_sound_healthy() {
+    let told = FakeAws::start(1, |_, _| {}).await.text(&["trace", "01a2"]);
+    assert!(told.starts_with("Nothing was found for 01a2.\nCheck the id"), "{told}");
 }

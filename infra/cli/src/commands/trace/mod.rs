@@ -17,14 +17,14 @@ use oncebox::operations::event_key;
 use self::delivery::Delivery;
 use self::search::Lead;
 use self::stored::{Stored, Tables};
-use self::story::{Event, Step, Timeline, Trace};
+use self::story::{Event, Step, Timeline, Trace, What};
 use crate::deployment::aws::Aws;
 use crate::deployment::occupied::Partitions;
 use crate::deployment::outbox;
 use crate::deployment::subscriptions::Subscriptions;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, System};
 use crate::progress;
-use crate::shell::quoted;
+use crate::shell::{command, quoted};
 
 /// Events whose consumers are asked at the same time.
 const CONCURRENT_EVENTS: usize = 2;
@@ -41,13 +41,14 @@ pub(crate) async fn run(aws: &Aws, system: &System, text: &str) -> Trace {
         None => None,
     };
     let mut trace = match event {
-        Some(event) => Trace::new(text, vec![event]),
+        Some(event) => tracer.single(text, event),
         None => tracer.entity(text, search::find(aws, system, text, rows).await).await,
     };
     // A pasted id often has spaces around it, but an id can also have its own.
     if trace.story.is_empty() && !["", text].contains(&text.trim()) {
         return Box::pin(run(aws, system, text.trim())).await;
     }
+    tracer.note_redrives(&trace);
     trace.notes = aws.gaps.all();
     trace
 }
@@ -59,6 +60,32 @@ struct Tracer<'a> {
 }
 
 impl Tracer<'_> {
+    /// Returns the story of one event or message.
+    fn single(&self, text: &str, event: Event) -> Trace {
+        let Timeline { aggregate, steps, .. } = &event.timeline;
+        let entity = if aggregate.is_empty() { "ENTITY_ID" } else { aggregate };
+        let is_applied = steps.iter().any(|step| step.what == What::Applied);
+        let whole_story = is_applied.then(|| command("trace", entity, &self.system.scope));
+        let mut trace = Trace::new(text, vec![event]);
+        trace.whole_story = whole_story;
+        trace
+    }
+
+    /// Notes messages that cannot be followed. SQS gives each a new id, and an edit can change that of the event.
+    fn note_redrives(&self, trace: &Trace) {
+        for (event, _) in trace.all() {
+            for who in self.system.consumers().map(Function::owner).filter(|who| event.ends_with_redrive(who)) {
+                self.aws.gaps.add_expected(format!(
+                    "{} was redriven, and its result is not known; it can be in quarantine again under another id, see: \
+                     oncebox quarantine list --consumer {}{}",
+                    event.target,
+                    quoted(who),
+                    self.system.scope
+                ));
+            }
+        }
+    }
+
     /// Finds a message, or an event that is in no outbox.
     async fn without_row(&self, text: &str) -> Option<Event> {
         let lead = Lead::guess(text);
@@ -101,6 +128,7 @@ impl Tracer<'_> {
             );
         }
         if trace.story.is_empty() {
+            trace.limits.push("Check the id: only a whole id is found, not a part of it.".into());
             trace.limits.push(
                 "If this is the id of an event, no consumer has applied it, or the inbox has forgotten it.".into(),
             );

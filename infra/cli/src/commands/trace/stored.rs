@@ -13,6 +13,9 @@ use crate::deployment::system::{Function, System};
 use crate::failure::Failure;
 use crate::shell::{command, quoted};
 
+/// How long after its record an edit can be stored.
+const EDIT_MILLIS: i64 = 60_000;
+
 #[derive(Debug, Default)]
 pub(super) struct Stored {
     pub(super) steps: Vec<Step>,
@@ -98,9 +101,14 @@ impl Tables<'_> {
             stored.steps.push(Step { next: self.repair(entry), ..quarantined(entry) });
         }
         let mut failures: BTreeSet<i64> = entries.iter().map(|entry| entry.last_failed_at).collect();
-        for Action { at, user, name, cause } in audit::find(self.aws, table, &format!("{who}#{key}")).await? {
-            if let Some(cause) = cause.filter(|cause| failures.insert(cause.failed_at)) {
-                stored.steps.push(Step::new(Some(cause.failed_at), who, What::FailedEarlier, cause.error));
+        let actions = audit::find(self.aws, table, &format!("{who}#{key}")).await?;
+        let mut last_repair = None;
+        for action @ Action { at, user, name, cause } in &actions {
+            if let Some(cause) = cause {
+                if failures.insert(cause.failed_at) && !is_edit(last_repair, cause.failed_at, &cause.error) {
+                    stored.steps.push(Step::new(Some(cause.failed_at), who, What::FailedEarlier, &cause.error));
+                }
+                last_repair = Some(action);
             }
             // The record is written first, so the action itself can have failed.
             let what = match name.as_str() {
@@ -110,9 +118,16 @@ impl Tables<'_> {
                 "read" => What::Action("body read"),
                 "resolve as executed" => What::Action("resolved as executed"),
                 "resolve as not executed" => What::Action("resolved as not executed"),
-                _ => What::Action("redrive requested"),
+                _ => What::REDRIVE,
             };
-            stored.steps.push(Step::new(Some(at), who, what, format!("by {user}")));
+            stored.steps.push(Step::new(Some(*at), who, what, format!("by {user}")));
+        }
+        for step in stored.steps.iter_mut().filter(|step| step.what == What::Quarantined) {
+            if step.at.is_some_and(|at| is_edit(last_repair, at, &step.detail)) {
+                let reason = step.detail.split(':').next().unwrap_or_default();
+                step.detail = format!("{reason}: edited, not yet redriven");
+                step.next = vec!["send the edited message back:".into(), self.command("redrive", "")];
+            }
         }
         Ok(())
     }
@@ -171,6 +186,13 @@ impl Tables<'_> {
         let options = format!(" --consumer {}{more}{}", quoted(self.function.owner()), self.system.scope);
         command(&format!("quarantine {action}"), self.target, &options)
     }
+}
+
+/// Returns whether a failure is only the mark of an edit, which stores the old error with a new time.
+fn is_edit(last_repair: Option<&Action>, failed_at: i64, error: &str) -> bool {
+    let Some(Action { at, name, cause: Some(old), .. }) = last_repair else { return false };
+    let is_rewritten = old.failed_at != failed_at && (0..EDIT_MILLIS).contains(&failed_at.saturating_sub(*at));
+    name == "edit" && old.error == error && is_rewritten
 }
 
 pub(super) fn quarantined(entry: &Summary) -> Step {

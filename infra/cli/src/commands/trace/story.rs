@@ -19,6 +19,8 @@ pub(crate) struct Trace {
     pub(crate) story: Vec<Event>,
     /// What the system does not store, and the setting that changes this.
     pub(crate) limits: Vec<String>,
+    /// If one event was searched: the command for the story of its entity, which can have stopped later.
+    pub(crate) whole_story: Option<String>,
     /// The same as `unread` of every report.
     pub(super) notes: Vec<String>,
     pub(crate) next: Vec<String>,
@@ -94,6 +96,8 @@ struct Listed {
 }
 
 impl What {
+    pub(super) const REDRIVE: Self = Self::Action("redrive requested");
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Written => "written",
@@ -153,6 +157,12 @@ impl Event {
             published.detail = format!("by then; recorded at {}", wording::time(recorded));
         }
         steps
+    }
+
+    /// Returns whether the message was sent back to a consumer, and nothing is known of it since.
+    pub(super) fn ends_with_redrive(&self, consumer: &str) -> bool {
+        let own = || self.timeline.steps.iter().filter(|step| step.who == consumer).map(|step| step.what);
+        own().any(|what| what == What::REDRIVE) && !own().any(|what| what.is_final() || what == What::Failed)
     }
 
     fn listed(&self) -> Listed {
@@ -229,7 +239,7 @@ impl Trace {
     pub(crate) fn ending(&self) -> String {
         let stops: BTreeSet<&str> = self.steps().filter(|step| step.is_stop()).map(|step| &*step.who).collect();
         if self.story.is_empty() {
-            format!("No event of {} has failed or is unpublished", self.searched)
+            format!("Nothing was found for {}", self.searched)
         } else if !stops.is_empty() {
             format!("The chain stopped at {}", Vec::from_iter(stops).join(" and "))
         } else if self.is_complete() {

@@ -23,7 +23,10 @@ pub(crate) fn page(trace: &Trace, is_whole: bool, allow_writes: bool) -> Markup 
     };
     let axis = Axis::of(trace);
     html! {
-        (banner(tone, &ending, html! { @for limit in &trace.limits { p { (limit) } } }))
+        (banner(tone, &ending, html! {
+            @for limit in &trace.limits { p { (limit) } }
+            @if trace.whole_story.is_some() { p { "Other events of its entity can have stopped. Search for the entity to see them." } }
+        }))
         @if !trace.story.is_empty() {
             section.card.timeline {
                 header {
