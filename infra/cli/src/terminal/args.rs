@@ -189,6 +189,12 @@ mod tests {
     }
 
     #[test]
+    fn resolve_without_an_answer_names_both() {
+        let error = Arguments::try_parse_from(["oncebox", "quarantine", "resolve", "42"]).unwrap_err().to_string();
+        assert!(error.contains("--executed|--not-executed"), "{error}");
+    }
+
+    #[test]
     fn an_empty_text_selects_nothing() {
         // This is what a shell passes for a variable that is not set.
         for command in [

@@ -47,6 +47,8 @@ async fn is_pending(stack: &Stack, key: &str) -> bool {
 
 pub(crate) async fn the_output_of_a_resolved_call_reaches_its_effects(stack: &Stack, tool: &Tool<'_>) {
     assert_eq!(deliver(stack, "order-api", "42").await, "unknown");
+    let tried = tool.run(&["quarantine", "redrive", "42", "--dry-run"]);
+    assert!(String::from_utf8_lossy(&tried.stderr).contains("oncebox quarantine resolve"), "{tried:?}");
     let (status, resolved) =
         tool.json(&["quarantine", "resolve", "42", "--executed", "--body", r#""mail-1""#, "--yes"]);
     assert_eq!((status, resolved["done"].as_u64()), (0, Some(1)), "{resolved}");

@@ -94,6 +94,13 @@ pub(crate) async fn act(
     let parts: Vec<String> =
         groups.iter().map(|((owner, reason), messages)| format!("{messages} of {owner} ({reason})")).collect();
     operator.tell(&format!("{action} {}: {}", count(selected_cases, "message"), parts.join(", ")));
+    if verb != Verb::Discard && groups.keys().any(|(_, reason)| reason == Reason::Unknown.as_str()) {
+        operator.tell(&format!(
+            "a message is not sent while the outcome of its call is unknown; ask the provider, then add --executed or \
+             --not-executed to: oncebox quarantine resolve EVENT{}",
+            system.scope
+        ));
+    }
     let question = match verb {
         Verb::Redrive => format!("Send {} back to where they came from?", count(selected_cases, "message")),
         Verb::Reroute => format!("Send {} to where such events go now?", count(selected_cases, "message")),

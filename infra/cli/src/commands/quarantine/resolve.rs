@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use clap::{ArgGroup, Args};
 use oncebox::http::Response;
 use oncebox::operations::{Quarantine, Resolution};
 use oncebox::time::Deadline;
@@ -19,12 +19,13 @@ use crate::failure::Failure;
 use crate::shell::{command, quoted};
 
 #[derive(Debug, Clone, Args)]
+#[command(group = ArgGroup::new("answer").required(true).args(["executed", "not_executed"]))]
 pub(crate) struct Resolve {
     /// The id of the event
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(crate) event: String,
     /// The provider carried out the call
-    #[arg(long, required_unless_present = "not_executed")]
+    #[arg(long)]
     pub(crate) executed: bool,
     /// The provider did not carry out the call, so send the request
     #[arg(long, conflicts_with_all = ["executed", "status", "body"])]
