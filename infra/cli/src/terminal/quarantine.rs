@@ -53,7 +53,7 @@ impl Print for Details {
                 ("received", count(receives, "time")),
                 ("first failure", first),
                 ("last failure", last),
-                ("body", count(message.bytes, "byte")),
+                ("body", count(message.bytes, "byte") + if message.body.is_none() { "; --body prints it" } else { "" }),
             ];
             let lines = lines.into_iter().filter(|(_, value)| !value.is_empty());
             screen.table(["", "MESSAGE"], lines.map(|(name, value)| [name.to_owned(), value]));

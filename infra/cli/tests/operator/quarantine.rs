@@ -202,13 +202,22 @@ async fn a_message_that_is_no_event_is_found_and_repaired(stack: &Stack, tool: &
         "data": {"order_id": "order-1", "account_id": "a-1", "sku": "pen", "quantity": 1, "amount_cents": 100}
     });
     let file = tool.state.join("event.json");
+    std::fs::write(&file, "{bad").unwrap();
+    let edited = tool.text(&["quarantine", "edit", id, "--yes", "--file", file.to_str().unwrap()]);
+    assert!(edited.contains("not valid JSON"), "{edited}");
+    assert!(tool.text(&["quarantine", "show", id]).contains("4 bytes; --body"));
     std::fs::write(&file, event.to_string()).unwrap();
     assert_eq!(tool.json(&["quarantine", "edit", id, "--yes", "--file", file.to_str().unwrap()]).1["done"], 1);
+    let story = tool.text(&["trace", id]);
+    assert!(story.contains("edited, not yet redriven") && !story.contains("quarantine edit"), "{story}");
     let redriven = tool.run(&["quarantine", "redrive", id, "mistyped", "--yes"]);
     let told = [redriven.stdout, redriven.stderr].concat();
     let told = String::from_utf8(told).unwrap();
     assert!(told.contains("redrive: 1 of 1 message") && told.contains("mistyped: no message in quarantine"), "{told}");
     wait_for(tool, "repaired", "billing applied").await;
+    let story = tool.text(&["trace", id]);
+    assert!(story.contains("oncebox quarantine list") && !story.contains("nothing needs a person"), "{story}");
+    assert_eq!(story.matches("failed earlier").count(), 1, "{story}");
 }
 
 async fn a_forged_message_is_not_sent_to_another_consumer(stack: &Stack, tool: &Tool<'_>) {

@@ -21,6 +21,8 @@ pub(crate) struct Done {
     pub(crate) skipped: usize,
     /// Errors, and how many messages had them.
     pub(crate) failed: BTreeMap<String, usize>,
+    /// Edited messages whose new body looks like broken JSON.
+    pub(crate) broken_json: usize,
     pub(crate) is_interrupted: bool,
 }
 
@@ -44,6 +46,9 @@ impl Done {
         }
         for (error, messages) in &self.failed {
             remarks.push(format!("failed: {}: {error}", count(*messages, "message")));
+        }
+        if self.broken_json > 0 {
+            remarks.push(format!("warning: {} with a body that is not valid JSON", count(self.broken_json, "message")));
         }
         match self.action {
             "resolve" if self.done > 0 => {

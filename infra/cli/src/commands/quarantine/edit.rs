@@ -8,6 +8,7 @@ use clap::builder::NonEmptyStringValueParser;
 use oncebox::event::MessageAttribute;
 use oncebox::operations::Quarantine;
 use oncebox::time::Deadline;
+use serde::de::IgnoredAny;
 
 use super::done::Done;
 use super::message::{TIMEOUT, not_in_quarantine};
@@ -89,7 +90,11 @@ pub(crate) async fn edit(
     } else {
         format!("Replace the body in quarantine, {}, with the new one?", count(entry.message.body.len(), "byte"))
     };
-    let done = Done { action: "edit", selected: 1, is_dry_run: arguments.writing.dry_run, ..Done::default() };
+    let mut done = Done { action: "edit", selected: 1, is_dry_run: arguments.writing.dry_run, ..Done::default() };
+    if let Some((line, column)) = json_mistake(&entry.message.body, &message.body) {
+        operator.tell(&format!("warning: the new body is not valid JSON at line {line}, column {column}"));
+        done.broken_json = 1;
+    }
     if !arguments.writing.proceed(operator, &question)? {
         return Ok(done);
     }
@@ -97,4 +102,24 @@ pub(crate) async fn edit(
     let deadline = Deadline::after(aws.database.now(), TIMEOUT);
     quarantine.replace(&entry, &message, deadline).await?;
     Ok(Done { done: 1, ..done })
+}
+
+/// Returns line and column of the mistake in a body that seems meant as JSON. A decoder can also accept other text.
+fn json_mistake(old: &str, new: &str) -> Option<(usize, usize)> {
+    let is_meant =
+        [old, new].iter().any(|body| body.trim_start_matches('\u{feff}').trim_start().starts_with(['{', '[']));
+    let error = serde_json::from_str::<IgnoredAny>(new).err().filter(|_| is_meant)?;
+    Some((error.line(), error.column()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_meant_as_json_can_be_broken() {
+        assert_eq!(json_mistake("garbage", "\n{bad"), Some((2, 2)));
+        assert!(json_mistake("{}", r#""a": 1}"#).is_some());
+        assert_eq!([json_mistake("{bad", "{}"), json_mistake("a;1", "a;2")], [None, None]);
+    }
 }

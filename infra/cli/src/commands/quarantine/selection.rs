@@ -70,12 +70,15 @@ pub(crate) async fn for_each(
             } else if found.iter().any(|(table, summary)| Case::new(system, table, summary) == case) {
                 // Events of two sources can have the same id, but not the same key.
                 let id = case.pk.strip_prefix(&format!("{}#", case.owner)).unwrap_or(&case.id).to_owned();
-                run(Case { id, ..case }).await?.failed.into_keys().next().map_or(Outcome::Done, Outcome::Failed)
+                let one = run(Case { id, ..case }).await?;
+                done.broken_json += one.broken_json;
+                one.failed.into_keys().next().map_or(Outcome::Done, Outcome::Failed)
             } else {
                 Outcome::Failed(CHANGED.to_owned())
             })
         };
-        done.add(outcome.await.unwrap_or_else(|failure: Failure| Outcome::Failed(failure.to_string())));
+        let outcome = outcome.await.unwrap_or_else(|failure: Failure| Outcome::Failed(failure.to_string()));
+        done.add(outcome);
         progress.inc(1);
     }
     progress.finish_and_clear();
