@@ -14,7 +14,7 @@ use crate::failure::Failure;
 
 /// After this many invocations that ran out of time without any answer, the consumer is not asked again.
 const MAX_FRUITLESS: usize = 3;
-/// What ran out of time is asked again in this many parts.
+/// A request that ran out of time is sent again in this many parts.
 const PARTS: usize = 5;
 const OUT_OF_TIME: &str = "its dry run ran out of time; try again, or increase the function's timeout";
 

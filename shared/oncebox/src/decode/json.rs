@@ -28,7 +28,7 @@ pub struct Json {
     extensions: Vec<(String, Field)>,
 }
 
-/// Tells whether the consumer has a handler for an event type. Other types need no data.
+/// Returns whether the consumer has a handler for an event type. Other types need no data.
 pub(super) type HasHandler<'a> = &'a dyn Fn(&str) -> bool;
 
 /// What a [`Json`] makes of a message.
