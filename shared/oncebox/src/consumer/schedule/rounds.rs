@@ -6,10 +6,10 @@ use jiff::Timestamp;
 
 use crate::consumer::groups::OrderedGroup;
 
-/// How the last batch of this process went, which is all that it knows about the messages around.
+/// How the last batch of this process went.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::consumer) enum LastBatch {
-    /// The process is new, as most are while messages stop them.
+    /// The process is new, perhaps because a message stopped the previous one.
     #[default]
     None,
     Quick,
