@@ -4,6 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::dynamodb::CancelCode::{None as Passed, TransactionConflict};
@@ -165,4 +166,18 @@ async fn a_slow_response_still_counts_after_the_request_was_sent_again() {
         };
         assert_eq!(seconds_to_pay(crawl).await, 4, "{operation:?}");
     }
+}
+
+/// Otherwise, a message that stops the process takes along more of its neighbours, and each record is polled twice.
+#[tokio::test(start_paused = true)]
+async fn a_batch_starts_all_its_commits_before_it_waits() {
+    let store = ScriptedStore::new(MemoryStore::new().table("accounts", ["id"]));
+    let mut batch = SqsBatch::standard("q");
+    for id in (0..10).map(|id| id.to_string()) {
+        store.before(Operation::Transact, pending);
+        batch = batch.record(&id, &event_json(&id, &id, Pay));
+    }
+    let consumer = Consumer::new("payments", database(store.clone())).inbox("inbox").on(handle).build().unwrap();
+    assert!(consumer.handle(&batch.to_json(), PausedClock::start().deadline_in(5_000)).now_or_never().is_none());
+    assert_eq!(store.unused(), 0);
 }

@@ -1,9 +1,10 @@
 //! The attempts of one write: when it is sent again, and what is known about its outcome.
 
+use std::future::poll_fn;
+use std::task::Poll;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::Instant;
 
 use super::WriteError;
@@ -68,8 +69,9 @@ pub(super) struct Attempts<'a> {
     deadline: Deadline,
     /// How long the next attempt can stay silent.
     patience: Option<Duration>,
-    /// A silent attempt stays open, because DynamoDB may only be slow.
-    open: FuturesUnordered<Request<'a>>,
+    /// A silent attempt stays open, because DynamoDB may only be slow. A `FuturesUnordered` would wake itself, and so
+    /// interrupt the batch before all of its records have sent their requests.
+    open: Vec<Request<'a>>,
     sent: u32,
     last_duration: Duration,
     /// The error of an attempt that may have been applied.
@@ -80,13 +82,12 @@ pub(super) struct Attempts<'a> {
 
 impl<'a> Attempts<'a> {
     pub(super) fn new(clock: &'a dyn Clock, backoff: Backoff, deadline: Deadline, patience: Option<Duration>) -> Self {
-        let open = FuturesUnordered::new();
         Self {
             clock,
             backoff,
             deadline,
             patience,
-            open,
+            open: Vec::new(),
             sent: 0,
             last_duration: Duration::ZERO,
             unknown: None,
@@ -100,8 +101,8 @@ impl<'a> Attempts<'a> {
         self.sent = self.sent.saturating_add(1);
         self.open.push(request);
         let response = match self.patience {
-            Some(patience) => tokio::time::timeout(patience, self.next_response()).await.ok().flatten(),
-            None => self.next_response().await,
+            Some(patience) => tokio::time::timeout(patience, self.next_response()).await.ok(),
+            None => Some(self.next_response().await),
         };
         self.last_duration = start.elapsed();
         match response {
@@ -119,9 +120,15 @@ impl<'a> Attempts<'a> {
         }
     }
 
-    async fn next_response(&mut self) -> Option<Result<(), WriteError>> {
-        let response = self.open.next().await;
-        self.has_lost_response |= matches!(response, Some(Err(WriteError::OutcomeUnknown { .. })));
+    async fn next_response(&mut self) -> Result<(), WriteError> {
+        let (position, response) = poll_fn(|context| {
+            let requests = self.open.iter_mut().enumerate();
+            let mut polls = requests.map(|(position, request)| request.as_mut().poll(context).map(|r| (position, r)));
+            polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
+        })
+        .await;
+        drop(self.open.remove(position));
+        self.has_lost_response |= matches!(response, Err(WriteError::OutcomeUnknown { .. }));
         response
     }
 
@@ -129,7 +136,7 @@ impl<'a> Attempts<'a> {
         while !self.open.is_empty() {
             let wait = (self.deadline.remaining(self.clock.now()) / 2).min(MAX_LATE_RESPONSE);
             match tokio::time::timeout(wait, self.next_response()).await {
-                Ok(Some(Ok(()))) => return true,
+                Ok(Ok(())) => return true,
                 Ok(_) => {}
                 Err(_silent) => break,
             }
