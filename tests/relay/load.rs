@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use oncebox::dynamodb::{Item, Page, Query, Store, StoreError, WriteError};
 use oncebox::outbox::Destination;
 use oncebox::relay::{OutboundMessage, PublishError, Publisher, Relay, Sweeper};
-use oncebox_testing::{MemoryStore, database};
+use oncebox_testing::{Fault, Operation, database, number};
 use tokio::time::{Instant, sleep};
 
 use crate::fixture::{FIFO, Fixture, QUEUE, ROUTES, STANDARD};
@@ -23,9 +23,9 @@ fn after<'a, T>(millis: u64, call: impl Future<Output = T> + Send + 'a) -> BoxFu
 }
 
 #[derive(Debug)]
-struct TimedStore(MemoryStore);
+struct TimedStore<S>(S);
 
-impl Store for TimedStore {
+impl<S: Store> Store for TimedStore<S> {
     fn transact<'a>(
         &'a self,
         actions: Vec<TransactWriteItem>,
@@ -143,6 +143,51 @@ async fn the_relay_returns_to_a_destination_that_has_recovered() {
         let left_to_sweeper = fixture.rows();
         relay_for(&fixture, 2).await;
         assert_eq!(fixture.rows(), left_to_sweeper, "{millis} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_destination_that_is_merely_slow_does_not_let_the_relay_fall_behind() {
+    let (fixture, publisher) = timed();
+    publisher.respond_after(QUEUE, 900);
+    let now = || fixture.database.now().as_millisecond();
+    let start = now();
+    for written_at in (start..start + 120_000).step_by(200) {
+        sleep(Duration::from_millis((written_at - now()).try_into().unwrap_or_default())).await;
+        let mut row = fixture.row("TopicAndQueue", &format!("a-{written_at}"));
+        row.insert("created_at".to_owned(), number(written_at));
+        fixture.memory.put_item("outbox", row);
+        assert_eq!(fixture.deliver().await, None);
+        assert!(now() - written_at < 8_000);
+    }
+    fixture.sweep().await;
+    assert_eq!(publisher.accepted_by(QUEUE) + fixture.accepted_by(QUEUE).len(), 600);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_relay_leaves_a_throttled_row_to_the_sweeper() {
+    for (fixture, operation) in [(Fixture::new(), Operation::DeleteBatch), (Fixture::keeping_rows(), Operation::Update)]
+    {
+        fixture.store.always(operation, Fault::Throttled);
+        fixture.write("Standard", ["a-1"]);
+        let start = Instant::now();
+        assert_eq!(fixture.deliver().await, None);
+        assert!(start.elapsed() < Duration::from_millis(200));
+        assert!(fixture.memory.items("outbox")[0].contains_key("pending"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_scan_or_delete_is_sent_again() {
+    for operation in [Operation::Scan, Operation::DeleteBatch] {
+        let fixture = Fixture::new();
+        let database = database(TimedStore(fixture.store.clone()));
+        fixture.write("Standard", ["a-1"]);
+        sleep(Duration::from_secs(600)).await;
+        fixture.store.before(operation, std::future::pending);
+        let sweeper = Sweeper::new(database, Arc::new(fixture.publisher.clone()), "outbox", ROUTES.parse().unwrap());
+        sweeper.sweep(fixture.deadline(20)).await.unwrap();
+        assert_eq!((fixture.accepted_by(STANDARD).len(), fixture.rows().len()), (1, 0), "{operation:?}");
     }
 }
 

@@ -13,6 +13,10 @@ use crate::time::{Clock, Deadline};
 /// How long a write waits for a silent attempt after another one was refused.
 const MAX_LATE_RESPONSE: Duration = Duration::from_secs(30);
 
+/// How often DynamoDB can refuse a write for which a whole batch waits.
+#[cfg(any(feature = "consumer", feature = "relay"))]
+pub(crate) const FEW_REFUSALS: u32 = 4;
+
 /// Exponential back-off with full jitter: attempt `n` waits a random time below `min(cap, base * 2^n)`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Backoff {

@@ -30,6 +30,7 @@ pub struct Database {
     clock: Arc<dyn Clock>,
     ids: Arc<dyn IdGenerator>,
     pub(crate) backoff: Backoff,
+    limit: Limit,
     /// Whether the program uses the `Store` of the first release, and therefore expects its errors.
     pub(crate) has_first_api: bool,
 }
@@ -42,6 +43,7 @@ impl Database {
             clock: Arc::new(SystemClock),
             ids: Arc::new(RandomIds),
             backoff: Backoff::default(),
+            limit: Limit::NONE,
             has_first_api: false,
         }
     }
@@ -65,6 +67,12 @@ impl Database {
     /// Returns this database with another store around its own.
     pub(crate) fn with_layer<S: Store>(&self, layer: impl FnOnce(Arc<dyn Store>) -> S) -> Self {
         Self { store: Arc::new(layer(Arc::clone(&self.store))), ..self.clone() }
+    }
+
+    /// Returns this database for writes that can be repeated later, so that a batch does not wait for a throttled item.
+    #[cfg(any(feature = "http", feature = "relay"))]
+    pub(crate) fn with_few_refusals(&self) -> Self {
+        Self { limit: Limit { certain: super::attempts::FEW_REFUSALS, ..Limit::NONE }, ..self.clone() }
     }
 
     /// Returns the store.
@@ -93,7 +101,7 @@ impl Database {
         self.read(|| self.store.get(table, key.clone())).await
     }
 
-    /// Sends a read, and sends it a second time if it stays silent. Returns the first response.
+    /// Sends a read or an unconditional delete, and sends it a second time if it stays silent. Returns the first response.
     pub(crate) async fn read<'a, T>(&self, send: impl Fn() -> BoxFuture<'a, T>) -> T {
         let mut first = send();
         let Some(patience) = self.store.resend_after() else { return first.await };
@@ -129,7 +137,7 @@ impl Database {
     ) -> Result<(), FailedWrite> {
         let mut attempts = self.attempts(deadline);
         while let Err(error) = attempts.send(send(), actions).await {
-            attempts.back_off(error, Limit::NONE).await?;
+            attempts.back_off(error, self.limit).await?;
         }
         Ok(())
     }

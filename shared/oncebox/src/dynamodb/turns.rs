@@ -14,12 +14,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use aws_sdk_dynamodb::types::{AttributeValue, Put, TransactWriteItem, Update};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
-use super::attempts::{FailedWrite, Limit};
+use super::attempts::{FEW_REFUSALS, FailedWrite, Limit};
 use super::retry::table_of;
 use super::{Database, WriteError};
 use crate::time::Deadline;
 
-const FEW_ATTEMPTS: Limit = Limit { certain: 4, unknown: 6 };
+const FEW_ATTEMPTS: Limit = Limit { certain: FEW_REFUSALS, unknown: 6 };
 /// For an item that has just refused every attempt of another record.
 const ONE_ATTEMPT: Limit = Limit { certain: 1, ..FEW_ATTEMPTS };
 

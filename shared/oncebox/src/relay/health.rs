@@ -19,6 +19,10 @@ use crate::telemetry::Metrics;
 
 /// The patience with a destination that is not down. It includes the time for a new connection.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// The patience of a relay that is behind the stream, perhaps because a destination crawls.
+const PATIENCE_BEHIND: Duration = Duration::from_millis(200);
+/// A relay is behind if even the newest row of its batch is this old.
+const BEHIND_AFTER: Duration = Duration::from_secs(5);
 /// The patience with the first probe. It doubles up to [`PATIENCE`], so that a distant destination recovers too.
 const FIRST_PROBE_PATIENCE: Duration = Duration::from_millis(50);
 /// How many times longer than a failed probe the pause after it is, so that probes take 2 % of the relay's time.
@@ -32,6 +36,7 @@ pub(super) struct Health {
     totals: Mutex<BTreeMap<Destination, Totals>>,
     /// Only the relay has them, because only it can leave rows to the sweeper.
     outages: Option<Outages>,
+    patience: Duration,
 }
 
 /// The standard destinations that are down, which the relay remembers between invocations.
@@ -72,8 +77,10 @@ struct Totals {
 }
 
 impl Health {
-    pub(super) fn of_relay(outages: &Outages) -> Self {
-        Self { outages: Some(outages.clone()), ..Self::default() }
+    /// `lag` is the age of the newest row of the batch.
+    pub(super) fn of_relay(outages: &Outages, lag: Duration) -> Self {
+        let patience = if lag < BEHIND_AFTER { PATIENCE } else { PATIENCE_BEHIND };
+        Self { outages: Some(outages.clone()), patience, ..Self::default() }
     }
 
     /// Returns how to send rows to a destination, or `None` if it is not called now. It pauses only for the sake of others.
@@ -84,7 +91,7 @@ impl Health {
         (!is_paused && !is_unresponsive).then(|| Approach {
             starts_with_probe: self.is_down(destination),
             probe_patience: outage.map(|outage| outage.patience),
-            patience: self.outages_for(destination).filter(|_| has_others).map(|_| PATIENCE),
+            patience: self.outages_for(destination).filter(|_| has_others).map(|_| self.patience),
         })
     }
 

@@ -157,7 +157,8 @@ impl Relay {
             ..Publication::new(row, self.routes.destinations_of(row))
         });
         let mut publications: Vec<Publication<'_>> = publications.collect();
-        let health = Health::of_relay(&self.outages);
+        let lag = rows.last().and_then(|(_, row)| row.age(self.table.database.now())).unwrap_or_default();
+        let health = Health::of_relay(&self.outages, lag);
         self.sender.publish(&mut publications, publish_deadline, &health).await;
         crate::fault::point("relay-after-publish");
         let table_deadline = deadline.minus(RESPONSE_TIME);

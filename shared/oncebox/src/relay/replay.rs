@@ -285,9 +285,9 @@ impl Replay {
             }
             (Some(aggregate), None) => {
                 let query = Query { table: &self.table, index: None, key: names::PK, value: aggregate };
-                self.database.store().query(query, start).await
+                self.database.read(|| self.database.store().query(query, start.clone())).await
             }
-            (None, _) => self.database.store().scan(&self.table, None, start).await,
+            (None, _) => self.database.read(|| self.database.store().scan(&self.table, None, start.clone())).await,
         }
     }
 

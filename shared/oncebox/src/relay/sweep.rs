@@ -157,7 +157,9 @@ impl Sweep<'_> {
         let table = &self.settings.table;
         // The index contains only unpublished rows.
         let index = (table.keep_days > 0).then_some(names::PENDING);
-        let read = |start| table.database.store().scan(&table.name, index, start);
+        let read = |start: Option<Item>| {
+            table.database.read(move || table.database.store().scan(&table.name, index, start.clone()))
+        };
         let now = table.database.now();
         let reading_time = deadline.minus(LAST_CHUNK_TIME).max(deadline.halfway(now)).remaining(now);
         let mut chunks = pin!(chunks(self.position.after.clone(), read).take_until(tokio::time::sleep(reading_time)));

@@ -8,6 +8,7 @@ use futures::future;
 
 use super::publication::{Outcome, Publication};
 use super::sender::send_all;
+use crate::dynamodb::attempts::FEW_REFUSALS;
 use crate::dynamodb::attributes::{UpdateExpression, number, string};
 use crate::dynamodb::{Database, Item, WriteError};
 use crate::event::Envelope;
@@ -133,7 +134,7 @@ impl OutboxTable {
         }
         let stored = aggregates.into_values().map(|updates| async move {
             for update in updates {
-                if !self.update(update, deadline).await {
+                if !Self::update(&self.database, update, deadline).await {
                     break;
                 }
             }
@@ -152,7 +153,15 @@ impl OutboxTable {
             "a producer deleted rows that are to be kept, so the relay writes them again; give the producer the relay's \
              OUTBOX_KEEP_DAYS, or call Outbox::keep_published"
         );
-        self.change_rows(Vec::new(), rows.iter().map(|row| self.mark_published(row, None)).collect(), deadline).await;
+        // Nobody repeats these writes, so they are retried until the deadline.
+        let updates = rows.iter().map(|row| Self::update(&self.database, self.mark_published(row, None), deadline));
+        let remaining = deadline.remaining(self.database.now());
+        if tokio::time::timeout(remaining, send_all(updates, CONCURRENT_UPDATES)).await.is_err() {
+            tracing::warn!(
+                rows = rows.len(),
+                "not all deleted rows were written again in time; a replay will miss them"
+            );
+        }
     }
 
     async fn change_rows(&self, deletes: Vec<Item>, updates: Vec<Result<Update, BuildError>>, deadline: Deadline) {
@@ -160,16 +169,20 @@ impl OutboxTable {
         let remaining = deadline.remaining(self.database.now());
         let deletes = deletes.chunks(MAX_DELETES).map(|keys| self.delete(keys.to_vec(), deadline));
         let deleted = send_all(deletes, CONCURRENT_REQUESTS);
-        let updated = send_all(updates.into_iter().map(|update| self.update(update, deadline)), CONCURRENT_UPDATES);
+        let database = &self.database.with_few_refusals();
+        let updates = updates.into_iter().map(|update| Self::update(database, update, deadline));
+        let updated = send_all(updates, CONCURRENT_UPDATES);
         if tokio::time::timeout(remaining, future::join(deleted, updated)).await.is_err() {
             tracing::warn!(rows, "not all outbox rows were changed in time; the others will be published again");
         }
     }
 
     async fn delete(&self, mut keys: Vec<Item>, deadline: Deadline) {
-        let mut attempt = 0_u32;
+        let (mut attempt, mut refusals) = (0_u32, 0_u32);
         loop {
-            let reason = match self.database.store().delete_batch(&self.name, keys.clone()).await {
+            let sent = keys.len();
+            let response = self.database.read(|| self.database.store().delete_batch(&self.name, keys.clone())).await;
+            let reason = match response {
                 Ok(unprocessed) if unprocessed.is_empty() => return,
                 Ok(unprocessed) => {
                     keys = unprocessed;
@@ -178,7 +191,8 @@ impl OutboxTable {
                 Err(error) => redacted_message(&error),
             };
             let wait = self.database.backoff.delay(attempt);
-            if wait >= deadline.remaining(self.database.now()) {
+            refusals += u32::from(keys.len() >= sent);
+            if refusals >= FEW_REFUSALS || wait >= deadline.remaining(self.database.now()) {
                 tracing::warn!(
                     rows = keys.len(),
                     error = reason,
@@ -192,9 +206,9 @@ impl OutboxTable {
     }
 
     /// Returns `false` if the row may still need the update.
-    async fn update(&self, update: Result<Update, BuildError>, deadline: Deadline) -> bool {
+    async fn update(database: &Database, update: Result<Update, BuildError>, deadline: Deadline) -> bool {
         let error = match update {
-            Ok(update) => match self.database.update(&update, deadline).await {
+            Ok(update) => match database.update(&update, deadline).await {
                 Ok(()) => return true,
                 // The row was published or quarantined in the meantime.
                 Err(error) if error.condition_failed(0) => return true,
