@@ -18,7 +18,9 @@ use oncebox::event::Message;
 use oncebox::operations::Resolution;
 use oncebox::quarantine::Reason;
 use oncebox::time::Deadline;
-use oncebox_testing::{Given, MemoryStore, ProviderResult, Scenario, ScriptedTransport, aws_config, database};
+use oncebox_testing::{
+    Given, MemoryStore, ProviderResult, Scenario, ScriptedTransport, SqsMessage, aws_config, database,
+};
 use oncebox_tests::Paid;
 
 use crate::consumer::{EVENT, KEY_LIFETIME, batch, print_receipt};
@@ -195,4 +197,20 @@ fn a_number_that_json_cannot_hold_is_not_sent_as_null() {
         .when(&paid())
         .then_quarantined(Reason::Permanent, "NaN");
     assert!(oncebox::http::Request::post("/weights").json(&[f64::INFINITY]).is_err());
+}
+
+#[test]
+fn a_slow_neighbour_never_shortens_a_call_without_a_key() {
+    for (neighbour_millis, verdict) in [(0, "applied"), (1_700, "applied"), (1_900, "not_started")] {
+        let millis = Mutex::new(vec![7_700, neighbour_millis]);
+        let scenario = given(move || {
+            let time = Duration::from_millis(millis.lock().unwrap().pop().unwrap());
+            ClientCall::not_idempotent("mail", OnUnknown::Quarantine, async move || {
+                tokio::time::sleep(time).await;
+                Ok(())
+            })
+        });
+        let batch = [1, 2].map(|count| SqsMessage::new(&paid()).receive_count(count));
+        scenario.timeout(Duration::from_secs(10)).when_batch(batch).then_verdicts(["applied", verdict]);
+    }
 }

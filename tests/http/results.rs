@@ -429,6 +429,15 @@ fn a_slow_delete_does_not_make_a_refused_call_unknown() {
     scenario.when(&paid()).then_transient("401").wait(Duration::from_secs(15)).retried().then_applied();
 }
 
+#[test]
+fn a_batch_does_not_wait_for_a_throttled_pending_call() {
+    let (scenario, provider) = given(Guarantee::AtMostOnce);
+    scenario.kit().store().always(Operation::Transact, Fault::Throttled);
+    let calls = scenario.when(&paid()).then_transient("").kit().store().calls();
+    let attempts = calls.iter().filter(|call| call.operation == Operation::Transact).count();
+    assert_eq!((attempts, provider.requests().len()), (4, 0));
+}
+
 #[derive(Clone, Default)]
 struct Log(Arc<Mutex<Vec<u8>>>);
 

@@ -20,6 +20,8 @@ const MAX_LEASE_ATTEMPTS: u32 = 3;
 const LEASE_MARGIN: Duration = Duration::from_secs(5);
 /// The time that is reserved for the commit after the response.
 const MAX_COMMIT_TIME: Duration = Duration::from_secs(2);
+/// What must be left of it after the neighbours of a call without a key.
+const MIN_COMMIT_TIME: Duration = Duration::from_millis(250);
 /// How long releasing a lease can take; if that fails, the lease expires.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -94,13 +96,11 @@ impl Execution<'_> {
         let Some(inbox_key) = self.committer.inbox_key(self.delivery.event, self.delivery.now) else {
             return Err(Verdict::Permanent("the consumer has no inbox table".to_owned()));
         };
-        if self.timeout_from(self.delivery.now).is_none() {
+        if self.timeout_within(self.delivery.deadline.remaining(self.delivery.now)).is_none() {
             let problem = "the function's timeout is too short for a call; increase it to at least 10 seconds";
             return Err(Verdict::Transient(problem.to_owned()));
         }
-        if !self.has_time() {
-            return Err(Verdict::NotStarted);
-        }
+        self.timeout(Duration::ZERO).ok_or(Verdict::NotStarted)?;
         let mut pending = self.new_call();
         let mut replaces: Option<String> = None;
         let mut may_repeat = false;
@@ -188,7 +188,7 @@ impl Execution<'_> {
                 Ok([check, pending.put(self.table, replaces)?])
             })
             .map_err(|error| Verdict::Permanent(error.to_string()))?;
-        let database = &self.committer.database;
+        let database = self.committer.database.with_few_refusals();
         Ok(database.transact(&actions, self.delivery.deadline.halfway(database.now())).await)
     }
 
@@ -303,9 +303,7 @@ impl Execution<'_> {
     /// Sends the request once, or returns the verdict if it was not sent.
     async fn send(&self, lease: &Lease, mut sender: impl Sender) -> Result<CallResult, Verdict> {
         // Storing the pending call can have taken long.
-        if !self.has_time() {
-            return Err(Verdict::NotStarted);
-        }
+        self.timeout(Duration::ZERO).ok_or(Verdict::NotStarted)?;
         let database = &self.committer.database;
         let remaining = self.delivery.deadline.remaining(database.now());
         let authorized = tokio::time::timeout(remaining / 4, sender.authorize()).await;
@@ -314,27 +312,29 @@ impl Execution<'_> {
             // The lifetime of the key can have passed in the meantime.
             self.check_repeat(&lease.pending)?;
         }
-        let timeout = self.timeout_from(database.now()).ok_or(Verdict::NotStarted)?;
+        let credentials_time = remaining.saturating_sub(self.delivery.deadline.remaining(database.now()));
+        let timeout = self.timeout(credentials_time).ok_or(Verdict::NotStarted)?;
         Ok(sender.send(self.plan, &lease.pending, timeout).await)
     }
 
-    /// Returns whether the call can start now.
+    /// Returns the timeout of a request that is sent now, or `None` if it must wait for another delivery.
     ///
-    /// A timeout makes a call without a key unknown, so it waits for an invocation that has its whole timeout left. If
-    /// no invocation is that long, it starts in the first fifth of one. The time of its own handler does not count
-    /// there, because a later delivery would need it again.
-    fn has_time(&self) -> bool {
+    /// A timeout makes a call without a key unknown, so it gets as long as at the start of the invocation, and neighbours
+    /// can only shorten the time for its commit. Its handler and its credentials count, because every delivery needs them.
+    fn timeout(&self, credentials_time: Duration) -> Option<Duration> {
         let Delivery { now: start, deadline, trace, .. } = self.delivery;
         let now = self.committer.database.now();
-        let Some(timeout) = self.timeout_from(now) else { return false };
-        let handler_time = Duration::from_micros(trace.sample(now).handler);
-        let is_early = deadline.remaining(now).saturating_add(handler_time) >= deadline.remaining(*start) / 5 * 4;
-        matches!(self.plan.idempotency, Idempotency::Key { .. }) || timeout == self.plan.timeout || is_early
+        let remaining = deadline.remaining(now);
+        if matches!(self.plan.idempotency, Idempotency::Key { .. }) {
+            return self.timeout_within(remaining);
+        }
+        let own_time = Duration::from_micros(trace.sample(now).handler).saturating_add(credentials_time);
+        let timeout = self.timeout_within(deadline.remaining(*start).saturating_sub(own_time))?;
+        (remaining >= timeout.saturating_add(MIN_COMMIT_TIME)).then_some(timeout)
     }
 
-    /// Returns the timeout of a request that is sent at `start`, or `None` if that leaves too little time.
-    fn timeout_from(&self, start: Timestamp) -> Option<Duration> {
-        let remaining = self.delivery.deadline.remaining(start);
+    /// Returns the timeout of a request that leaves time for its commit, or `None` if it would be too short.
+    fn timeout_within(&self, remaining: Duration) -> Option<Duration> {
         let available = remaining.saturating_sub(MAX_COMMIT_TIME.min(remaining / 4));
         Some(self.plan.timeout.min(available)).filter(|timeout| *timeout >= MIN_TIMEOUT)
     }

@@ -18,9 +18,13 @@ pub(in crate::consumer) enum LastBatch {
 }
 
 impl LastBatch {
-    /// Some calls can start only in the first fifth of an invocation.
+    /// A call that needs the whole invocation must start within about a second.
     pub(in crate::consumer) fn new(available: Duration, remaining: Duration) -> Self {
-        if remaining < available / 5 * 4 { Self::Slow } else { Self::Quick }
+        if available.saturating_sub(remaining) > (available / 8).min(Duration::from_secs(1)) {
+            Self::Slow
+        } else {
+            Self::Quick
+        }
     }
 }
 
