@@ -76,3 +76,8 @@ fn a_fifo_group_waits_while_its_batch_has_room_for_the_earlier_event() {
 fn one_small_batch_after_a_pause_does_not_end_the_wait() {
     ordered(Given::new().fifo()).when(event(2)).wait(60 * MINUTE).retried().then_retried([0]);
 }
+
+#[test]
+fn a_long_timeout_does_not_make_the_wait_longer() {
+    ordered(Given::new()).timeout(15 * MINUTE).when(event(1)).when(event(3)).then_retry_delay(5..=5);
+}

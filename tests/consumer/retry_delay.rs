@@ -123,11 +123,14 @@ fn a_message_without_time_waits_only_if_others_failed() {
 }
 
 #[test]
-fn a_message_that_never_gets_time_is_delivered_less_often() {
-    let (scenario, queue) = payments_with_delays(false);
-    let slow = (0..20).map(|_| payment("a", PaySlowly).receive_count(16));
-    scenario.timeout(Duration::from_secs(1)).when_batch(slow);
-    assert!(seconds(&queue).iter().rev().take(5).all(|delay| *delay > 300));
+fn a_message_that_never_gets_time_is_delivered_less_often_unless_its_like_advance() {
+    for (receive_count_of_others, expected) in [(3, 675..=900), (15, 1..=1)] {
+        let (scenario, queue) = payments_with_delays(false);
+        let others = (0..20).map(|_| payment("a", PaySlowly).receive_count(receive_count_of_others));
+        let last = payment("a", PaySlowly).receive_count(15).retried_for(Duration::from_secs(3600));
+        scenario.timeout(Duration::from_secs(1)).when_batch(others.chain([last]));
+        assert!(expected.contains(seconds(&queue).last().unwrap()), "{:?}", seconds(&queue));
+    }
 }
 
 #[test]
@@ -137,7 +140,8 @@ fn a_queue_that_does_not_respond_is_not_asked_again() {
         .timeout(Duration::from_secs(5))
         .when_batch((0..10).map(|_| payment("a", Pay).receive_count(3)))
         .then_verdicts(["applied"; 10]);
-    assert!(elapsed(&scenario) < Duration::from_secs(2));
+    // A call can still start after this time.
+    assert!(elapsed(&scenario) < Duration::from_millis(700));
 }
 
 #[test]

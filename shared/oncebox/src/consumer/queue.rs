@@ -18,7 +18,7 @@ use crate::time::Deadline;
 const MAX_ENTRIES: usize = 10;
 /// Requests that are sent at the same time.
 const CONCURRENCY: usize = 10;
-/// How long the requests for a batch can take.
+/// How long the requests for a batch can take, if that is at most an eighth of the invocation.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a consumer requests from its queue. If a request fails, messages are only delivered at another time or once more.
@@ -40,6 +40,7 @@ pub(super) struct SourceQueue<'a> {
     /// Has the clock.
     database: &'a Database,
     deadline: Deadline,
+    timeout: Duration,
     is_unreachable: AtomicBool,
 }
 
@@ -51,7 +52,8 @@ impl<'q> SourceQueue<'q> {
         deadline: Deadline,
     ) -> Self {
         let client = queue.zip(records.iter().find_map(|record| record.queue_arn.as_deref()));
-        Self { client, database, deadline, is_unreachable: AtomicBool::new(false) }
+        let timeout = (deadline.remaining(database.now()) / 8).min(TIMEOUT);
+        Self { client, database, deadline, timeout, is_unreachable: AtomicBool::new(false) }
     }
 
     /// Returns the time until the invocation must have responded.
@@ -97,7 +99,7 @@ impl<'q> SourceQueue<'q> {
             })
             .collect();
         let sent = stream::iter(requests).buffer_unordered(CONCURRENCY).count();
-        let timeout = (self.remaining() / 2).min(TIMEOUT);
+        let timeout = (self.remaining() / 2).min(self.timeout);
         if tokio::time::timeout(timeout, AssertUnwindSafe(sent).catch_unwind()).await.is_err() {
             self.is_unreachable.store(true, Ordering::Relaxed);
             tracing::warn!("SQS did not respond in time, so {problem}; check that the function can reach it");

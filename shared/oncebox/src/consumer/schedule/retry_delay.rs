@@ -23,6 +23,8 @@ const SQS_LIMIT: Duration = Duration::from_secs(10 * 3600);
 const SQS_MAX_RECEIVES: u32 = 1000;
 /// How much later a message that stops the process is delivered again than those that waited for it.
 const AFTER_OTHERS: Duration = Duration::from_secs(30);
+/// How long an invocation needs at most to respond after its last record.
+const RESPONSE_TIME: Duration = Duration::from_secs(5);
 /// How often a message that has not failed is delivered again at once. More would use up its receives.
 const MAX_QUICK_RETRIES: u32 = 10;
 
@@ -33,7 +35,7 @@ pub(in crate::consumer) enum Retry {
     AtOnce,
     /// Later after each delivery, but not before this time has passed.
     After(Duration),
-    /// After this time, however often it was delivered.
+    /// After this time, however often it was delivered. Only for a finished batch.
     In(Duration),
 }
 
@@ -58,16 +60,22 @@ pub(in crate::consumer) fn retries<'a>(
     let retried = || records.iter().zip(results).filter(|(_, result)| result.is_retried());
     // During an outage, the records that were not started would fail too.
     let has_failure = retried().any(|(_, result)| result.verdict.error().is_some() && result.gap.is_none());
+    // If a message with many deliveries has finished, it is soon the turn of the others.
+    let advances = records
+        .iter()
+        .zip(results)
+        .any(|(record, result)| record.receive_count() >= MAX_QUICK_RETRIES && !result.is_retried());
     let retry = |record: &Record<'_>, result: &RecordResult| match result.gap {
         Some(gap) => Retry::In(gaps::delay(gap, record.retried_for(now), now)),
         None if has_failure => Retry::After(result.min_retry_delay),
+        None if advances => Retry::AtOnce,
         None => Retry::without_failure(record),
     };
     retried().map(|(record, result)| (record, retry(record, result))).collect()
 }
 
-/// Returns receipt handle and delay in seconds of each message. `remaining` is the shortest delay, because SQS must not
-/// deliver a message again before this invocation has responded.
+/// Returns receipt handle and delay in seconds of each message. SQS must not deliver it again before this invocation
+/// has responded, which takes at most `remaining`.
 pub(in crate::consumer) fn delays(retries: &[(&Record<'_>, Retry)], remaining: Duration) -> Vec<(String, u32)> {
     let mut entries = Vec::new();
     // All failed records of a FIFO group wait as long as the first one, so that none overtakes it.
@@ -75,11 +83,13 @@ pub(in crate::consumer) fn delays(retries: &[(&Record<'_>, Retry)], remaining: D
     for &(record, retry) in retries {
         let own_delay = || {
             let delay = match retry {
-                Retry::AtOnce => Duration::ZERO,
-                Retry::In(delay) => delay.min(LONGEST_DELAY),
-                Retry::After(least) => delay(record.receive_count(), JITTER * fastrand::f64()).max(least),
+                Retry::AtOnce => remaining,
+                Retry::In(delay) => delay.clamp(remaining.min(RESPONSE_TIME), LONGEST_DELAY),
+                Retry::After(least) => {
+                    delay(record.receive_count(), JITTER * fastrand::f64()).max(least).max(remaining)
+                }
             };
-            delay.max(remaining).min(SQS_LIMIT)
+            delay.min(SQS_LIMIT)
         };
         let delay = match record.fifo_group() {
             Some(group) => *group_delays.entry(group).or_insert_with(own_delay),
