@@ -1,12 +1,16 @@
 //! The records of a FIFO group are processed in order, and a failed record holds back the rest of its group.
 
+use std::time::Duration;
+
 use oncebox::consumer::Consumer;
 use oncebox::quarantine::Reason;
 use oncebox_testing::{Scenario, SqsBatch, SqsMessage};
 use serde_json::json;
 
 use crate::fixture::Does::{FailPermanently, FailTemporarily, Pay, PaySlowly};
-use crate::fixture::{Function, RETRY_WINDOW, event_json, given, paid, payment, payment_consumer, payments};
+use crate::fixture::{
+    Function, RETRY_WINDOW, builder, event_json, given, handle, paid, payment, payment_consumer, payments,
+};
 
 /// The group of a message is its account.
 fn fifo_payments() -> Scenario<Consumer> {
@@ -122,4 +126,20 @@ fn the_counters_of_producers_that_name_no_aggregate_are_not_compared() {
 #[test]
 fn a_record_that_outlasts_the_retry_window_in_a_pause_still_runs() {
     fifo_payments().when(payment("a", Pay).receive_count(192).retried_for(2 * RETRY_WINDOW)).then_applied();
+}
+
+#[test]
+fn a_record_that_may_stop_the_process_makes_way_before_its_group_becomes_dead_letters() {
+    let window = Duration::from_secs(8 * 3600);
+    for (receive_count, first) in [(52, "applied"), (53, "transient")] {
+        let record = || payment("a", Pay).receive_count(receive_count).retried_for(window);
+        given()
+            .fifo()
+            .consumer(|kit| {
+                builder(kit).retry_window(window).max_receive_count(53.try_into().unwrap()).on(handle).build()
+            })
+            .when_batch([record(), record()])
+            .then_verdicts([first, "applied"])
+            .then_retried([]);
+    }
 }

@@ -1,5 +1,6 @@
 //! Finds the handler of an event, runs it, and commits what it returns.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -31,6 +32,7 @@ pub(super) struct Processor<S> {
     /// How long a failing message is retried.
     pub(super) retry_window: Duration,
     pub(super) last_delivery: Option<u32>,
+    pub(super) max_receive_count: Option<NonZeroU32>,
     #[cfg(feature = "http")]
     pub(super) calls: Calls,
 }

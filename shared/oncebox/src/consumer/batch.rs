@@ -1,4 +1,5 @@
 use std::collections::HashSet;
+use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -82,6 +83,7 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
             limits: RetryLimits {
                 window: processor.retry_window,
                 last_delivery: processor.last_delivery,
+                max_receive_count: processor.max_receive_count.map(NonZeroU32::get),
                 queue_retention: days(processor.retention.queue),
                 is_full_group,
             },

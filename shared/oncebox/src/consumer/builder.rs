@@ -32,7 +32,6 @@ pub struct Builder<S = ()> {
     needs_provider: bool,
     can_call: bool,
     duplicate_handler: Option<BuildError>,
-    max_receive_count: Option<NonZeroU32>,
     queue: Option<Arc<dyn Queue>>,
 }
 
@@ -149,6 +148,7 @@ impl Consumer {
             retention,
             retry_window: Duration::from_secs(48 * 3600),
             last_delivery: None,
+            max_receive_count: None,
             #[cfg(feature = "http")]
             calls: super::calls::Calls::default(),
         };
@@ -166,7 +166,6 @@ impl Consumer {
             needs_provider: false,
             can_call: false,
             duplicate_handler: None,
-            max_receive_count: None,
             queue: None,
         }
     }
@@ -246,7 +245,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
             Some(table) => builder = builder.inbox_in(table),
             None => builder.inner.processor.committer.inbox = None,
         }
-        builder.max_receive_count = config.max_receive_count;
+        builder.inner.processor.max_receive_count = config.max_receive_count;
         builder
     }
 
@@ -327,7 +326,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// Sets the `maxReceiveCount` of the queue's redrive policy. [`build`](Self::build) fails if it does not fit the
     /// retry window: with too few deliveries, messages move to the dead-letter queue too early.
     pub fn max_receive_count(mut self, count: NonZeroU32) -> Self {
-        self.max_receive_count = Some(count);
+        self.inner.processor.max_receive_count = Some(count);
         self
     }
 
@@ -439,7 +438,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         if let Some(problem) = self.inner.processor.decoders.problem() {
             return Err(BuildError::Decoder { consumer, problem });
         }
-        if let Some(count) = self.max_receive_count {
+        if let Some(count) = self.inner.processor.max_receive_count {
             let Processor { retry_window, retention, .. } = &self.inner.processor;
             retry_delay::check_receive_count(*retry_window, days(retention.queue), count.get())
                 .map_err(|problem| BuildError::RetryWindow { consumer: consumer.clone(), problem })?;

@@ -21,6 +21,8 @@ pub(in crate::consumer) struct RetryLimits {
     pub window: Duration,
     /// The queue's `maxReceiveCount` in a program of the first release, which can end the window early.
     pub last_delivery: Option<u32>,
+    /// The queue's `maxReceiveCount`, if the consumer knows it.
+    pub max_receive_count: Option<u32>,
     /// How long the queue keeps a message.
     pub queue_retention: Duration,
     /// Whether one FIFO group fills the batch, so that no message behind it can arrive.
@@ -47,11 +49,13 @@ impl RetryLimits {
     /// the age and the receive count, so only every eighth delivery decides, which leaves it the seven between.
     pub(in crate::consumer) fn stops_process(self, entry: &Entry<'_>, now: Timestamp) -> bool {
         let overdue = self.window.saturating_add(4 * LONGEST_DELAY);
-        is_overdue(entry.record.receive_count())
-            && entry.record.fifo_group().is_some()
-            && was_retried_for(overdue, entry, now)
-            // A pause adds time, but no deliveries.
-            && entry.record.receive_count() >= deliveries(overdue, JITTER / 2.0)
+        let count = entry.record.receive_count();
+        // A pause adds time, but no deliveries.
+        let has_outlasted =
+            || is_overdue(count) && was_retried_for(overdue, entry, now) && count >= deliveries(overdue, JITTER / 2.0);
+        // After this delivery, the whole group would move to the dead-letter queue.
+        let is_last = || self.max_receive_count == Some(count) && was_retried_for(self.window, entry, now);
+        entry.record.fifo_group().is_some() && (has_outlasted() || is_last())
     }
 }
 
