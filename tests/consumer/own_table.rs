@@ -87,3 +87,18 @@ fn settings_keep_the_attribute_names_of_the_same_table() {
         .consumer(|kit| builder(kit).inbox_in(app()).config(&config).on(handle).build());
     assert!(scenario.when(payment("a", Pay)).then_applied().kit().memory().items("app")[0].contains_key("ttl"));
 }
+
+#[test]
+fn rows_from_before_the_sort_key_was_named_still_count() {
+    let before = given().table("app", ["pk", "sk"]).consumer(|kit| builder(kit).inbox("app").on(handle).build());
+    let row = before.when(payment("a", Pay).id("1")).then_applied().kit().memory().items("app").remove(0);
+    let inbox = InboxTable::new("app").keys("pk", "sk").replacing_format_1("app");
+    given()
+        .table("app", ["pk", "sk"])
+        .item("app", row)
+        .consumer(|kit| builder(kit).inbox_in(inbox).on(handle).build())
+        .when_batch(["1", "2"].map(|id| payment("a", Pay).id(id)))
+        .then_verdicts(["duplicate", "applied"])
+        .redelivered()
+        .then_duplicate();
+}

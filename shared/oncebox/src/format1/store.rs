@@ -17,6 +17,7 @@ use super::rows::{RESPONSE, copy, upgrade};
 use crate::dynamodb::attributes::{Attributes, strings};
 use crate::dynamodb::{CancelCode, Database, Item, Page, Query, Store, StoreError, WriteError};
 use crate::event::sha256_hex;
+use crate::inbox::SORT_KEY_VALUE;
 
 /// Returns a database for which `table`, an inbox or a table of pending calls, can have either format.
 pub(crate) fn detect(database: &Database, table: &str) -> Database {
@@ -135,6 +136,7 @@ impl Layer {
         let pk = match self.mode.get() {
             _ if table != self.table => None,
             Some(Mode::Current) => None,
+            Some(Mode::Mirrored(mirror)) if *mirror.old_table == *table && row.string("sk")? != SORT_KEY_VALUE => None,
             Some(Mode::Mirrored(mirror)) => row.string(&mirror.partition_key),
             Some(Mode::Format1) | None => row.string("pk").filter(|_| !row.contains_key("sk")),
         }?;
@@ -154,8 +156,8 @@ impl Layer {
         if self.mode.set(Mode::Format1).is_ok() {
             tracing::warn!(
                 table = self.table,
-                "the table has the keys pk and sk, so it is used in stored format 1; do not set INBOX_SORT_KEY later, \
-                 which would hide its rows"
+                "the table has the keys pk and sk, so it is used in stored format 1; if you set INBOX_SORT_KEY later, \
+                 set FORMAT_1_INBOX_TABLE to this table too, or its rows are hidden"
             );
         }
     }

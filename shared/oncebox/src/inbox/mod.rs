@@ -15,6 +15,7 @@ pub use key::{InboxKey, TransactionFailure};
 pub(crate) use retention::days;
 pub use retention::{InboxWindowTooShort, Retention};
 pub use table::InboxTable;
+pub(crate) use table::SORT_KEY_VALUE;
 
 #[doc(hidden)]
 #[allow(deprecated)]

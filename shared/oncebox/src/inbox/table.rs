@@ -13,7 +13,7 @@ use crate::dynamodb::{Database, Item};
 use crate::format1::{self, Mirror};
 
 /// The value of the sort key, if the table has one. The partition key alone identifies a row.
-const SORT_KEY_VALUE: &str = "INBOX";
+pub(crate) const SORT_KEY_VALUE: &str = "INBOX";
 
 /// The table that has the inbox rows, with the names of its key and TTL attributes.
 ///
@@ -74,6 +74,8 @@ impl InboxTable {
 
     /// Names an inbox of stored format 1 (keys `pk` and `sk`) that this table replaces. Every commit then writes to both,
     /// and a row in either makes the event a duplicate. Remove the old table after the inbox window has passed.
+    ///
+    /// It can be this table, if you name its sort key only after it was in use.
     pub fn replacing_format_1(self, old_table: impl Into<Arc<str>>) -> Self {
         Self { replaces: Some(old_table.into()), ..self }
     }
@@ -81,7 +83,7 @@ impl InboxTable {
     /// Returns a database through which this table also has the rows of stored format 1.
     pub(crate) fn open(&self, database: &Database) -> Database {
         let Self { name, partition_key, ttl, replaces, .. } = self.clone();
-        match replaces.filter(|old_table| *old_table != name) {
+        match replaces.filter(|old_table| *old_table != name || self.sort_key.is_some()) {
             Some(old_table) => format1::mirror(database, &name, Mirror { old_table, partition_key, ttl }),
             // Such a table has the user's items too, whose keys must never be translated.
             None if self.sort_key.is_some() => database.clone(),
