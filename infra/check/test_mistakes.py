@@ -40,14 +40,20 @@ def mapping(system, kind, **properties):
     return resource("Lambda::EventSourceMapping", Enabled=system[f"{kind}.enabled"], FunctionResponseTypes=reports, **properties)
 
 
+def key_schema(keys):
+    return [{"AttributeName": key, "KeyType": kind} for key, kind in zip(keys, ("HASH", "RANGE"), strict=False)]
+
+
 def tables(system):
     for name in ("inbox", "quarantine", "pending_calls", "outbox"):
         keys, ttl, stream = (system.get(f"{name}.{each}") for each in ("keys", "ttl", "stream"))
+        index_keys = dict(system.get(f"{name}.index_keys", []))
+        types = index_keys | dict.fromkeys(keys, system[f"{name}.key_type"])
         yield name, resource(
             "DynamoDB::Table",
-            KeySchema=[{"AttributeName": key, "KeyType": kind} for key, kind in zip(keys, ("HASH", "RANGE"), strict=False)],
-            AttributeDefinitions=[{"AttributeName": key, "AttributeType": system[f"{name}.key_type"]} for key in keys],
-            GlobalSecondaryIndexes=[{"IndexName": index} for index in system[f"{name}.indexes"]],
+            KeySchema=key_schema(keys),
+            AttributeDefinitions=[{"AttributeName": key, "AttributeType": kind} for key, kind in types.items()],
+            GlobalSecondaryIndexes=[{"IndexName": index, "KeySchema": key_schema(index_keys)} for index in system[f"{name}.indexes"]],
             TimeToLiveSpecification=only(ttl, {"AttributeName": ttl, "Enabled": True}),
             StreamSpecification=only(stream, {"StreamViewType": stream}),
         )
@@ -117,7 +123,7 @@ def publishers(system):
             MaximumRetryAttempts=only(system["relay.gives_up"], 50),
             MaximumRecordAgeInSeconds=only(system["relay.gives_up"], 21_600),
             DestinationConfig=only(system["relay.failure_queue"], {"OnFailure": {"Destination": arn("Failures")}}),
-            FilterCriteria=only(system["relay.filter"], {"Filters": [{"Pattern": '{"eventName":["INSERT"]}'}]}),
+            FilterCriteria=only(system["relay.filter"], {"Filters": [{"Pattern": json.dumps(each)} for each in system["relay.patterns"]]}),
         )
     yield "Sweeper", function(settings | system["sweeper.settings"])
     if system["sweeper.scheduled"]:

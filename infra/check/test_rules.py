@@ -527,6 +527,52 @@ class Rules(unittest.TestCase):
         self.properties("OrdersTopic")["Subscription"] = [inline]
         self.one("OrdersTopic.Subscription", "RedrivePolicy")
 
+    def set_filter(self, pattern):
+        self.event("OutboxRelayFunction", "Rows")["FilterCriteria"] = {"Filters": [{"Pattern": pattern}]}
+
+    def test_filters_that_drop_new_rows(self):
+        for pattern in (
+            '{"eventName":["insert"]}',
+            '{"EventName":["INSERT"]}',
+            '{"eventName":[{"anything-but":["INSERT"]}]}',
+            '{"$or":[{"eventName":[{"prefix":"MOD"}]},{"eventName":[{"exists":false}]}]}',
+            {"Fn::Sub": '{"eventName":["REMOVE"],"awsRegion":["${AWS::Region}"]}'},
+        ):
+            with self.subTest(pattern):
+                self.set_filter(pattern)
+                self.one("FilterCriteria", "no INSERT")
+
+    def test_filters_that_can_pass_new_rows(self):
+        for pattern in (
+            '{"eventName":[{"anything-but":["MODIFY","REMOVE"]}]}',
+            '{"eventName":[{"equals-ignore-case":"insert"}]}',
+            '{"$or":[{"eventName":["MODIFY"]},{"eventName":[{"prefix":"INS"}]}]}',
+            '{"dynamodb":{"NewImage":{"route":{"S":["Order"]}},"OldImage":{"pk":{"S":[{"exists":false}]}}}}',
+            {"Fn::Sub": '{"eventName":["${Name}"]}'},
+            {"Fn::ImportValue": "pattern"},
+            {"Fn::If": ["KeepsRows", '{"eventName":["MODIFY"]}', '{"eventName":["INSERT"]}']},
+        ):
+            with self.subTest(pattern):
+                self.set_filter(pattern)
+                self.assertEqual(check(self.template), [])
+
+    def test_a_producer_can_filter_the_stream_of_another_stack(self):
+        self.set_filter('{"eventName":["MODIFY"]}')
+        self.event("OutboxRelayFunction", "Rows")["Stream"] = {"Fn::ImportValue": "orders"}
+        self.properties("OutboxRelayFunction")["Environment"]["Variables"]["EVENT_SOURCE"] = "/orders"
+        self.assertEqual(check(self.template), [])
+
+    def test_the_keys_of_a_conditional_index(self):
+        table = self.properties("QuarantineTable")
+        key = table["GlobalSecondaryIndexes"][0]["KeySchema"][0]
+        for items in (table["GlobalSecondaryIndexes"], table["AttributeDefinitions"]):
+            items[-1] = {"Fn::If": ["KeepsRows", items[-1], {"Ref": "AWS::NoValue"}]}
+        for name in ("owner", {"Fn::ImportValue": "key"}):
+            key["AttributeName"] = name
+            self.assertEqual(check(self.template), [])
+        key["AttributeName"] = "pk"
+        self.one("QuarantineTable", "by_owner", "partition key owner")
+
     def test_keys_only(self):
         self.properties("OutboxTable")["StreamSpecification"]["StreamViewType"] = "KEYS_ONLY"
         self.one("OutboxTable", "KEYS_ONLY")

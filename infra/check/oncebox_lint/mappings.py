@@ -3,6 +3,7 @@
 import json
 import re
 
+from .filters import passes_inserts
 from .rule import Problems, rule
 from .system import System
 
@@ -33,7 +34,7 @@ def concurrency(system: System) -> Problems:
 
 @rule("E9103", "The relay must get every row of the outbox")
 def stream(system: System) -> Problems:
-    for path, properties, _, source in system.relays():
+    for path, properties, function, source in system.relays():
         if system.lacks(properties["StartingPosition"], "TRIM_HORIZON"):
             yield (*path, "StartingPosition"), (
                 "StartingPosition is not TRIM_HORIZON, so rows written before the first poll are skipped"
@@ -45,6 +46,10 @@ def stream(system: System) -> Problems:
             )
         if system.lacks(properties.get("DestinationConfig"), "OnFailure"):
             yield (*path, "DestinationConfig"), "DestinationConfig has no OnFailure, so records are given up silently"
+        if _must_publish(system, function, source) and not passes_inserts(system, properties.get("FilterCriteria")):
+            yield (*path, "FilterCriteria"), (
+                'this filter lets no INSERT record through, so events wait for the sweeper; use the pattern {"eventName":["INSERT"]}'
+            )
     for name, properties in system.all_tables():
         if name in system.tables("OUTBOX_TABLE") and "StreamSpecification" not in properties:
             yield (name, "Properties"), "this outbox has no stream, so its events wait for the sweeper; set StreamViewType to NEW_IMAGE"
@@ -97,3 +102,9 @@ def fifo_order(system: System) -> Problems:
             is_from_fifo = system.name(subscription.get("Endpoint")) == queue and system.is_fifo(subscription.get("TopicArn"))
             if is_from_fifo and not system.is_fifo(source):
                 yield (name, "Properties", "Endpoint"), "a standard queue loses the order of a FIFO topic; use a FIFO queue"
+
+
+def _must_publish(system: System, function: str, source: object) -> bool:
+    """Others have `OUTBOX_TABLE` and a stream too: an archive of deleted rows, or a producer that reads a table of another stack."""
+    settings = system.settings(function)
+    return "ROUTES" in settings and (system.name(source) in system.tables("OUTBOX_TABLE") or "EVENT_SOURCE" not in settings)

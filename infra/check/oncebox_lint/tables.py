@@ -4,7 +4,10 @@ from typing import Any, NamedTuple
 
 from .rule import Problems, rule
 from .system import System
-from .values import Json, as_dict, as_list
+from .values import Json, alternatives, as_dict, as_list
+
+# The partition key and the sort key of each index, with their types.
+INDEX_KEYS = {"by_owner": [("owner", "S"), ("last_failed_at", "N")], "pending": [("pending", "S"), ("sk", "S")]}
 
 
 class Use(NamedTuple):
@@ -41,6 +44,12 @@ def table_keys(system: System) -> Problems:
         if use.needed_index and system.lacks(properties.get("GlobalSecondaryIndexes"), f'"IndexName": "{use.needed_index}"'):
             loss = "the sweeper fails" if use.setting == "OUTBOX_TABLE" else "nobody can list its messages"
             yield (table, "Properties"), f"this {use.setting} has no index {use.needed_index}, so {loss}; docs/reference.md describes it"
+        if use.needed_index and _has_other_keys(system, properties, use.needed_index):
+            needed = " and the sort key ".join(f"{name} (type {kind})" for name, kind in INDEX_KEYS[use.needed_index])
+            yield (table, "Properties", "GlobalSecondaryIndexes"), (
+                f"the index {use.needed_index} of this {use.setting} has other keys than oncebox uses, so rows can be refused, missed or "
+                f"read out of order; create it with the partition key {needed}"
+            )
 
 
 @rule("W9114", "Rows that are no longer needed must expire")
@@ -102,6 +111,27 @@ def _keys(system: System, table: Json) -> list[Any]:
         names = [as_dict(each).get("AttributeName") for each in as_list(table["KeySchema"])]
         keys = [(name, types.get(str(name), "S")) for name in names]
     return [f"{system.value(name)} (type {kind})" if kind in ("N", "B") else system.value(name) for name, kind in keys]
+
+
+def _has_other_keys(system: System, table: Json, index: str) -> bool:
+    """Whether the table has this index, and its keys are known to be wrong in every branch of `!If`."""
+
+    def named(section: str, field: str, name: str) -> list[Json]:
+        return [each for each in map(as_dict, alternatives(table.get(section))) if system.value(each.get(field)) == name]
+
+    def differs(candidates: list[Any], needed: list[str]) -> bool:
+        values = [[system.value(each) for each in candidate] for candidate in candidates]
+        return bool(values) and needed not in values and all(isinstance(each, str) for value in values for each in value)
+
+    schemas = [as_list(each.get("KeySchema")) for each in named("GlobalSecondaryIndexes", "IndexName", index)]
+    names = [[as_dict(key).get("AttributeName") for key in schema] for schema in schemas]
+    roles = [[as_dict(key).get("KeyType") for key in schema] for schema in schemas]
+    has_other_types = any(
+        differs([[each.get("AttributeType")] for each in named("AttributeDefinitions", "AttributeName", name)], [kind])
+        for name, kind in INDEX_KEYS[index]
+    )
+    has_other_names = differs(names, [name for name, _ in INDEX_KEYS[index]])
+    return bool(schemas) and (has_other_names or differs(roles, ["HASH", "RANGE"]) or has_other_types)
 
 
 def _is_format_1(use: Use, keys: list[Any]) -> bool:

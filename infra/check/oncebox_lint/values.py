@@ -11,3 +11,13 @@ def as_list(value: Any) -> list[Any]:
 
 def as_dict(value: Any) -> Json:
     return value if isinstance(value, dict) else {}
+
+
+def alternatives(value: Any) -> list[Any]:
+    """The items of a list and the branches of `!If`, at any depth. `None` stands for an empty list and for `AWS::NoValue`."""
+    match value:
+        case {"Fn::If": [_, *branches]}:  # resolving has removed a branch that is AWS::NoValue
+            return alternatives(branches) + [None] * (2 - len(branches))
+        case list():
+            return [each for item in value for each in alternatives(item)] or [None]
+    return [value]
