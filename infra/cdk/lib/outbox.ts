@@ -87,8 +87,8 @@ export interface OutboxProps {
 
   /**
    * The ARNs of the roles that can send to the topics and queues of the routes besides the outboxes of this stack, such as the role that
-   * replays events. Everybody else is denied, except for AWS services that send to queues. If a destination is in another stack, the
-   * sending roles of this stack get fixed names.
+   * replays events. The policies of these topics and queues then deny sending to all other roles and users. AWS services such as SNS can
+   * still send to the queues. If a destination is in another stack, the sending roles of this stack get fixed names.
    * @default - every role whose own policies allow it
    */
   readonly senders?: string[];
