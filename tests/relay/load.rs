@@ -178,6 +178,21 @@ async fn the_relay_leaves_a_throttled_row_to_the_sweeper() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_relay_waits_for_a_throttled_update_that_the_sweeper_cannot_repeat() {
+    for (route, missing, needed) in [("Hanging", "pending", "pending"), ("Fifo", "sequence", "stream_position")] {
+        let fixture = Fixture::keeping_rows();
+        let mut row = fixture.row(route, "a-1");
+        row.remove(missing);
+        fixture.memory.put_item("outbox", row);
+        for _ in 0..6 {
+            fixture.store.on(Operation::Update, Fault::Throttled);
+        }
+        assert_eq!(fixture.deliver().await, None);
+        assert!(fixture.memory.items("outbox")[0].contains_key(needed), "{route}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_silent_scan_or_delete_is_sent_again() {
     for operation in [Operation::Scan, Operation::DeleteBatch] {
         let fixture = Fixture::new();

@@ -54,6 +54,15 @@ pub(super) struct Finished {
     pub(super) unfinished: Vec<(usize, String)>,
 }
 
+/// How long a throttled update is retried.
+#[derive(Debug, Clone, Copy)]
+enum Retries {
+    /// The sweeper can repeat it.
+    Few,
+    /// It has what only the relay knows, or what the sweeper needs to find the row.
+    UntilDeadline,
+}
+
 impl OutboxTable {
     pub(super) fn new(database: Database, name: Arc<str>, owner: &str) -> Self {
         Self { database, name, owner: owner.into(), quarantine: None, keep_days: 0 }
@@ -83,13 +92,16 @@ impl OutboxTable {
                         // A replay needs the order too.
                         let needs_position = publication.row.sequence.is_none() && publication.has_fifo();
                         let position = needs_position.then(|| publication.new_stream_position()).flatten();
-                        updates.push(self.mark_published(publication.row, position));
+                        let is_repeatable = position.is_none() && !publication.row.is_direct;
+                        let retries = if is_repeatable { Retries::Few } else { Retries::UntilDeadline };
+                        updates.push(self.update(self.mark_published(publication.row, position), retries, deadline));
                     }
                 }
                 Outcome::Rejected(reason) => moves.push((index, publication, reason)),
                 Outcome::Unfinished(reason) => {
                     if stores_accepted(publication) {
-                        updates.push(self.store_accepted(publication));
+                        let retries = if self.keep_days == 0 { Retries::Few } else { Retries::UntilDeadline };
+                        updates.push(self.update(self.store_accepted(publication), retries, deadline));
                     }
                     finished.unfinished.push((index, reason));
                 }
@@ -134,7 +146,7 @@ impl OutboxTable {
         }
         let stored = aggregates.into_values().map(|updates| async move {
             for update in updates {
-                if !Self::update(&self.database, update, deadline).await {
+                if !self.update(update, Retries::UntilDeadline, deadline).await {
                     break;
                 }
             }
@@ -153,25 +165,17 @@ impl OutboxTable {
             "a producer deleted rows that are to be kept, so the relay writes them again; give the producer the relay's \
              OUTBOX_KEEP_DAYS, or call Outbox::keep_published"
         );
-        // Nobody repeats these writes, so they are retried until the deadline.
-        let updates = rows.iter().map(|row| Self::update(&self.database, self.mark_published(row, None), deadline));
-        let remaining = deadline.remaining(self.database.now());
-        if tokio::time::timeout(remaining, send_all(updates, CONCURRENT_UPDATES)).await.is_err() {
-            tracing::warn!(
-                rows = rows.len(),
-                "not all deleted rows were written again in time; a replay will miss them"
-            );
-        }
+        let updates =
+            rows.iter().map(|row| self.update(self.mark_published(row, None), Retries::UntilDeadline, deadline));
+        self.change_rows(Vec::new(), updates.collect(), deadline).await;
     }
 
-    async fn change_rows(&self, deletes: Vec<Item>, updates: Vec<Result<Update, BuildError>>, deadline: Deadline) {
+    async fn change_rows(&self, deletes: Vec<Item>, updates: Vec<impl Future<Output = bool>>, deadline: Deadline) {
         let rows = deletes.len() + updates.len();
         let remaining = deadline.remaining(self.database.now());
         let deletes = deletes.chunks(MAX_DELETES).map(|keys| self.delete(keys.to_vec(), deadline));
         let deleted = send_all(deletes, CONCURRENT_REQUESTS);
-        let database = &self.database.with_few_refusals();
-        let updates = updates.into_iter().map(|update| Self::update(database, update, deadline));
-        let updated = send_all(updates, CONCURRENT_UPDATES);
+        let updated = send_all(updates.into_iter(), CONCURRENT_UPDATES);
         if tokio::time::timeout(remaining, future::join(deleted, updated)).await.is_err() {
             tracing::warn!(rows, "not all outbox rows were changed in time; the others will be published again");
         }
@@ -206,7 +210,11 @@ impl OutboxTable {
     }
 
     /// Returns `false` if the row may still need the update.
-    async fn update(database: &Database, update: Result<Update, BuildError>, deadline: Deadline) -> bool {
+    async fn update(&self, update: Result<Update, BuildError>, retries: Retries, deadline: Deadline) -> bool {
+        let database = match retries {
+            Retries::Few => &self.database.with_few_refusals(),
+            Retries::UntilDeadline => &self.database,
+        };
         let error = match update {
             Ok(update) => match database.update(&update, deadline).await {
                 Ok(()) => return true,
