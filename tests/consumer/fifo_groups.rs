@@ -131,7 +131,7 @@ fn a_record_that_outlasts_the_retry_window_in_a_pause_still_runs() {
 #[test]
 fn a_record_that_may_stop_the_process_makes_way_before_its_group_becomes_dead_letters() {
     let window = Duration::from_secs(8 * 3600);
-    for (receive_count, first) in [(52, "applied"), (53, "transient")] {
+    for (receive_count, first) in [(49, "transient"), (52, "applied"), (53, "transient")] {
         let record = || payment("a", Pay).receive_count(receive_count).retried_for(window);
         given()
             .fifo()

@@ -81,3 +81,15 @@ fn one_small_batch_after_a_pause_does_not_end_the_wait() {
 fn a_long_timeout_does_not_make_the_wait_longer() {
     ordered(Given::new()).timeout(15 * MINUTE).when(event(1)).when(event(3)).then_retry_delay(5..=5);
 }
+
+#[test]
+fn an_event_that_waits_does_not_become_a_dead_letter_in_a_short_window() {
+    let short = |kit: &_| builder(kit).retry_window(480 * MINUTE).max_receive_count(53.try_into().unwrap());
+    Given::new()
+        .table("things", ["id"])
+        .consumer(|kit| next(short(kit)).build())
+        .when(event(2).receive_count(52).retried_for(60 * MINUTE))
+        .then_retry_delay(900..=900)
+        .retried()
+        .then_quarantined(Reason::Exhausted, "expects sequence 1");
+}

@@ -50,6 +50,13 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
         }
     }
 
+    pub(super) fn makes_calls(&self) -> bool {
+        #[cfg(feature = "http")]
+        return self.calls.table.is_some();
+        #[cfg(not(feature = "http"))]
+        false
+    }
+
     /// Runs the event's handler and commits what it returns.
     pub(super) async fn apply(&self, delivery: &Delivery<'_>) -> Verdict {
         match self.prepare_handler(delivery) {

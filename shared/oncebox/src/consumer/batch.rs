@@ -91,24 +91,25 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
             emitted: Mutex::default(),
             unhandled: 0.into(),
         };
-        let queue = &SourceQueue::new(self.queue.as_deref(), records, &committer.database, deadline);
+        let queue = SourceQueue::new(self.queue.as_deref(), records, &committer.database, deadline);
         let last_batch = || self.inner.last_batch.lock().unwrap_or_else(PoisonError::into_inner);
         let executor = Executor {
             processor,
             invocation: &invocation,
-            queue,
+            queue: &queue,
             records,
             concurrency: *concurrency,
             last_batch: *last_batch(),
         };
         let results = executor.run(&ordered_groups(records, |record| processor.events(record))).await;
-        *last_batch() = LastBatch::new(end.remaining(now), end.remaining(committer.database.now()));
+        *last_batch() =
+            LastBatch::new(end.remaining(now), end.remaining(committer.database.now()), processor.makes_calls());
         if let Some(outbox) = &committer.outbox {
             let rows = invocation.emitted.into_inner().unwrap_or_else(PoisonError::into_inner);
             outbox.publish(rows, invocation.quarantine_deadline).await;
         }
         report::batch(&committer.consumer, records, &results, invocation.turns.conflicts(), committer.database.now());
-        queue.delay(&retries(records, &results, now)).await;
+        queue.finish(&retries(records, &results, processor.retry_window, now)).await;
         results
     }
 }

@@ -18,7 +18,7 @@ use crate::time::Deadline;
 const MAX_ENTRIES: usize = 10;
 /// Requests that are sent at the same time.
 const CONCURRENCY: usize = 10;
-/// How long the requests for a batch can take, if that is at most an eighth of the invocation.
+/// How long the requests for a batch can take. While records wait for them, they get at most an eighth of the invocation.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a consumer requests from its queue. If a request fails, messages are only delivered at another time or once more.
@@ -68,6 +68,11 @@ impl<'q> SourceQueue<'q> {
         self.send(&entries, "the retry delay was not set", |entries| queue.delay(arn, entries)).await;
     }
 
+    /// Sets the delays of a finished batch, also after a slow request. Without them, a failing message uses up its receives.
+    pub(super) async fn finish(self, retries: &[(&Record<'_>, Retry)]) {
+        Self { timeout: TIMEOUT, is_unreachable: AtomicBool::new(false), ..self }.delay(retries).await;
+    }
+
     /// Deletes messages that were processed, so that they are not delivered again if the process stops.
     pub(super) async fn delete(&self, records: &[&Record<'_>]) {
         let Some((queue, arn)) = self.client else { return };
@@ -77,7 +82,7 @@ impl<'q> SourceQueue<'q> {
         self.send(&handles, problem, |handles| queue.delete(arn, handles)).await;
     }
 
-    /// The records and their response are more important, so a queue that does not respond is not asked again.
+    /// The records are more important, so a queue that does not respond is not asked again while they run.
     async fn send<'a, T>(
         &self,
         entries: &'a [T],

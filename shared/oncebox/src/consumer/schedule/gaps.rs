@@ -14,8 +14,8 @@ const TIME_PER_EVENT: Duration = Duration::from_secs(2);
 /// After an outage, the missing event can need 15 minutes to return, and only then do the others see the item advance. They
 /// look this often, so that the two delays do not add up to half an hour.
 const STALLED_DELAY: Duration = Duration::from_secs(300);
-/// For how long they do so. Longer would use up the receives of a queue with the lowest `maxReceiveCount`.
-const STALLED_DELAY_FOR: Duration = Duration::from_secs(4 * 3600);
+/// For which part of the retry window they do so. Longer would use up the receives of a queue with the lowest `maxReceiveCount`.
+const STALLED_PART: u32 = 12;
 
 /// Returns the last part of `waited` in which the item has not advanced.
 pub(super) fn stalled_for(gap: Gap, waited: Duration, now: Timestamp) -> Duration {
@@ -23,10 +23,10 @@ pub(super) fn stalled_for(gap: Gap, waited: Duration, now: Timestamp) -> Duratio
 }
 
 /// Returns the delay of a waiting event: until about its turn, and longer while the item does not advance.
-pub(super) fn delay(gap: Gap, waited: Duration, now: Timestamp) -> Duration {
+pub(super) fn delay(gap: Gap, waited: Duration, window: Duration, now: Timestamp) -> Duration {
     let until_turn = TIME_PER_EVENT.saturating_mul(gap.missing.try_into().unwrap_or(u32::MAX));
     let backoff = stalled_for(gap, waited, now) / 2;
-    until_turn.max(if waited < STALLED_DELAY_FOR { backoff.min(STALLED_DELAY) } else { backoff })
+    until_turn.max(if waited < window / STALLED_PART { backoff.min(STALLED_DELAY) } else { backoff })
 }
 
 /// Returns the waiting records of a standard queue whose predecessor may have been in the same batch: for each aggregate, a

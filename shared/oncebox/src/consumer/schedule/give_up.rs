@@ -34,7 +34,9 @@ impl RetryLimits {
     pub(in crate::consumer) fn is_exhausted(self, entry: &Entry<'_>, gap: Option<Gap>, now: Timestamp) -> bool {
         // Before the queue deletes a message, a person must have time to take over.
         let expires_soon = entry.record.queued_for(now) >= self.queue_retention.saturating_sub(TAKEOVER_TIME);
-        let is_last = self.last_delivery.is_some_and(|last| entry.record.receive_count() >= last);
+        // An event that waits is delivered more often, so its receives can end before the window.
+        let last = self.last_delivery.or(gap.and(self.max_receive_count));
+        let is_last = last.is_some_and(|last| entry.record.receive_count() >= last);
         let stalled = gap.map(|gap| stalled_for(gap, entry.record.queued_for(now), now));
         let blocks_predecessor = self.is_full_group
             && entry.record.receive_count() >= FULL_GROUP_DELIVERIES
@@ -53,8 +55,9 @@ impl RetryLimits {
         // A pause adds time, but no deliveries.
         let has_outlasted =
             || is_overdue(count) && was_retried_for(overdue, entry, now) && count >= deliveries(overdue, JITTER / 2.0);
-        // After this delivery, the whole group would move to the dead-letter queue.
-        let is_last = || self.max_receive_count == Some(count) && was_retried_for(self.window, entry, now);
+        // After the last delivery, the whole group would move to the dead-letter queue. Slow followers need a few.
+        let left = self.max_receive_count.and_then(|max| max.checked_sub(count));
+        let is_last = || matches!(left, Some(0 | 4)) && was_retried_for(self.window, entry, now);
         entry.record.fifo_group().is_some() && (has_outlasted() || is_last())
     }
 }

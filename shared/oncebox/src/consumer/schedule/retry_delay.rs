@@ -55,20 +55,21 @@ impl Retry {
 pub(in crate::consumer) fn retries<'a>(
     records: &'a [Record<'a>],
     results: &[RecordResult],
+    window: Duration,
     now: Timestamp,
 ) -> Vec<(&'a Record<'a>, Retry)> {
     let retried = || records.iter().zip(results).filter(|(_, result)| result.is_retried());
     // During an outage, the records that were not started would fail too.
     let has_failure = retried().any(|(_, result)| result.verdict.error().is_some() && result.gap.is_none());
-    // If a message with many deliveries has finished, it is soon the turn of the others.
+    // If a message with many deliveries has finished, it is soon the turn of the others. They keep half of their receives.
     let advances = records
         .iter()
         .zip(results)
         .any(|(record, result)| record.receive_count() >= MAX_QUICK_RETRIES && !result.is_retried());
     let retry = |record: &Record<'_>, result: &RecordResult| match result.gap {
-        Some(gap) => Retry::In(gaps::delay(gap, record.retried_for(now), now)),
+        Some(gap) => Retry::In(gaps::delay(gap, record.retried_for(now), window, now)),
         None if has_failure => Retry::After(result.min_retry_delay),
-        None if advances => Retry::AtOnce,
+        None if advances && record.receive_count() < deliveries(window, JITTER) / 2 => Retry::AtOnce,
         None => Retry::without_failure(record),
     };
     retried().map(|(record, result)| (record, retry(record, result))).collect()

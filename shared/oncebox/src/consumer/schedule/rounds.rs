@@ -6,6 +6,9 @@ use jiff::Timestamp;
 
 use crate::consumer::groups::OrderedGroup;
 
+/// How late in an invocation a call can always start, even if it needs all the time.
+const LATEST_CALL: Duration = Duration::from_millis(750);
+
 /// How the last batch of this process went.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::consumer) enum LastBatch {
@@ -18,13 +21,9 @@ pub(in crate::consumer) enum LastBatch {
 }
 
 impl LastBatch {
-    /// A call that needs the whole invocation must start within about a second.
-    pub(in crate::consumer) fn new(available: Duration, remaining: Duration) -> Self {
-        if available.saturating_sub(remaining) > (available / 8).min(Duration::from_secs(1)) {
-            Self::Slow
-        } else {
-            Self::Quick
-        }
+    pub(in crate::consumer) fn new(available: Duration, remaining: Duration, makes_calls: bool) -> Self {
+        let limit = if makes_calls { LATEST_CALL } else { available / 5 };
+        if available.saturating_sub(remaining) > limit { Self::Slow } else { Self::Quick }
     }
 }
 
