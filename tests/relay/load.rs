@@ -165,30 +165,35 @@ async fn a_destination_that_is_merely_slow_does_not_let_the_relay_fall_behind() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_relay_leaves_a_throttled_row_to_the_sweeper() {
-    for (fixture, operation) in [(Fixture::new(), Operation::DeleteBatch), (Fixture::keeping_rows(), Operation::Update)]
-    {
-        fixture.store.always(operation, Fault::Throttled);
-        fixture.write("Standard", ["a-1"]);
-        let start = Instant::now();
-        assert_eq!(fixture.deliver().await, None);
-        assert!(start.elapsed() < Duration::from_millis(200));
-        assert!(fixture.memory.items("outbox")[0].contains_key("pending"));
+async fn the_relay_leaves_a_throttled_row_to_the_sweeper_but_waits_for_a_throttled_table() {
+    for (throttled, left) in [(1, 1), (9, 0)] {
+        let fixture = Fixture::new();
+        for _ in 0..8 {
+            fixture.store.on(Operation::DeleteBatch, Fault::Unprocessed(throttled));
+        }
+        fixture.write("Standard", (0..10).map(|n| format!("a-{n}")));
+        assert_eq!((fixture.deliver().await, fixture.rows().len()), (None, left));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_relay_waits_for_a_throttled_update_that_the_sweeper_cannot_repeat() {
-    for (route, missing, needed) in [("Hanging", "pending", "pending"), ("Fifo", "sequence", "stream_position")] {
+async fn the_relay_waits_only_for_a_throttled_update_that_the_sweeper_cannot_repeat() {
+    for (route, missing, written, waits) in [
+        ("Standard", "sequence", "published_at", false),
+        ("Hanging", "pending", "pending", true),
+        ("Fifo", "sequence", "stream_position", true),
+    ] {
         let fixture = Fixture::keeping_rows();
-        let mut row = fixture.row(route, "a-1");
-        row.remove(missing);
-        fixture.memory.put_item("outbox", row);
-        for _ in 0..6 {
-            fixture.store.on(Operation::Update, Fault::Throttled);
+        for n in 0..4 {
+            let mut row = fixture.row(route, &format!("a-{n}"));
+            row.remove(missing);
+            fixture.memory.put_item("outbox", row);
+        }
+        for attempt in 0..9 {
+            fixture.store.on(Operation::Update, if attempt < 3 { Fault::Pass } else { Fault::Throttled });
         }
         assert_eq!(fixture.deliver().await, None);
-        assert!(fixture.memory.items("outbox")[0].contains_key(needed), "{route}");
+        assert_eq!(fixture.memory.items("outbox").iter().all(|row| row.contains_key(written)), waits, "{route}");
     }
 }
 

@@ -20,6 +20,7 @@ mod publisher;
 mod relay;
 pub(crate) mod replay;
 mod replay_order;
+mod row_changes;
 mod sender;
 mod stream;
 mod sweep;

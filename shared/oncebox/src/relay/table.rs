@@ -7,10 +7,10 @@ use aws_sdk_dynamodb::types::{AttributeValue, Delete, TransactWriteItem, Update}
 use futures::future;
 
 use super::publication::{Outcome, Publication};
+use super::row_changes::{CONCURRENT_REQUESTS, CONCURRENT_UPDATES, Retries, RowChanges, RowWriter};
 use super::sender::send_all;
-use crate::dynamodb::attempts::FEW_REFUSALS;
 use crate::dynamodb::attributes::{UpdateExpression, number, string};
-use crate::dynamodb::{Database, Item, WriteError};
+use crate::dynamodb::{Database, WriteError};
 use crate::event::Envelope;
 use crate::event::identity::event_key;
 use crate::inbox::days;
@@ -20,12 +20,6 @@ use crate::quarantine::{QuarantinedMessage, Reason};
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
 
-/// Keys in one `BatchWriteItem` request.
-const MAX_DELETES: usize = 25;
-/// Requests that are sent at the same time.
-const CONCURRENT_REQUESTS: usize = 8;
-/// Updates that are sent at the same time, because DynamoDB has no batch of updates.
-const CONCURRENT_UPDATES: usize = 32;
 /// How long the rows of one invocation or page can wait for the quarantine table.
 const QUARANTINE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long one invocation can take to store the order of its rows.
@@ -52,15 +46,6 @@ pub(super) struct Finished {
     pub(super) quarantined: usize,
     /// Positions of the rows that are still unpublished, and why.
     pub(super) unfinished: Vec<(usize, String)>,
-}
-
-/// How long a throttled update is retried.
-#[derive(Debug, Clone, Copy)]
-enum Retries {
-    /// The sweeper can repeat it.
-    Few,
-    /// It has what only the relay knows, or what the sweeper needs to find the row.
-    UntilDeadline,
 }
 
 impl OutboxTable {
@@ -94,14 +79,14 @@ impl OutboxTable {
                         let position = needs_position.then(|| publication.new_stream_position()).flatten();
                         let is_repeatable = position.is_none() && !publication.row.is_direct;
                         let retries = if is_repeatable { Retries::Few } else { Retries::UntilDeadline };
-                        updates.push(self.update(self.mark_published(publication.row, position), retries, deadline));
+                        updates.push((self.mark_published(publication.row, position), retries));
                     }
                 }
                 Outcome::Rejected(reason) => moves.push((index, publication, reason)),
                 Outcome::Unfinished(reason) => {
                     if stores_accepted(publication) {
                         let retries = if self.keep_days == 0 { Retries::Few } else { Retries::UntilDeadline };
-                        updates.push(self.update(self.store_accepted(publication), retries, deadline));
+                        updates.push((self.store_accepted(publication), retries));
                     }
                     finished.unfinished.push((index, reason));
                 }
@@ -113,7 +98,7 @@ impl OutboxTable {
             (index, self.move_to_quarantine(publication, &reason, quarantine_deadline).await)
         });
         let moves = send_all(moves, CONCURRENT_REQUESTS);
-        let ((), moved) = future::join(self.change_rows(deletes, updates, deadline), moves).await;
+        let ((), moved) = future::join(self.writer(deadline).apply(RowChanges { deletes, updates }), moves).await;
         for (index, moved) in moved {
             match moved {
                 Ok(None) => finished.quarantined += 1,
@@ -146,7 +131,7 @@ impl OutboxTable {
         }
         let stored = aggregates.into_values().map(|updates| async move {
             for update in updates {
-                if !self.update(update, Retries::UntilDeadline, deadline).await {
+                if !self.writer(deadline).update(&update, Retries::UntilDeadline).await {
                     break;
                 }
             }
@@ -165,67 +150,12 @@ impl OutboxTable {
             "a producer deleted rows that are to be kept, so the relay writes them again; give the producer the relay's \
              OUTBOX_KEEP_DAYS, or call Outbox::keep_published"
         );
-        let updates =
-            rows.iter().map(|row| self.update(self.mark_published(row, None), Retries::UntilDeadline, deadline));
-        self.change_rows(Vec::new(), updates.collect(), deadline).await;
+        let updates = rows.iter().map(|row| (self.mark_published(row, None), Retries::UntilDeadline)).collect();
+        self.writer(deadline).apply(RowChanges { deletes: Vec::new(), updates }).await;
     }
 
-    async fn change_rows(&self, deletes: Vec<Item>, updates: Vec<impl Future<Output = bool>>, deadline: Deadline) {
-        let rows = deletes.len() + updates.len();
-        let remaining = deadline.remaining(self.database.now());
-        let deletes = deletes.chunks(MAX_DELETES).map(|keys| self.delete(keys.to_vec(), deadline));
-        let deleted = send_all(deletes, CONCURRENT_REQUESTS);
-        let updated = send_all(updates.into_iter(), CONCURRENT_UPDATES);
-        if tokio::time::timeout(remaining, future::join(deleted, updated)).await.is_err() {
-            tracing::warn!(rows, "not all outbox rows were changed in time; the others will be published again");
-        }
-    }
-
-    async fn delete(&self, mut keys: Vec<Item>, deadline: Deadline) {
-        let (mut attempt, mut refusals) = (0_u32, 0_u32);
-        loop {
-            let sent = keys.len();
-            let response = self.database.read(|| self.database.store().delete_batch(&self.name, keys.clone())).await;
-            let reason = match response {
-                Ok(unprocessed) if unprocessed.is_empty() => return,
-                Ok(unprocessed) => {
-                    keys = unprocessed;
-                    "DynamoDB did not process all deletes".to_owned()
-                }
-                Err(error) => redacted_message(&error),
-            };
-            let wait = self.database.backoff.delay(attempt);
-            refusals += u32::from(keys.len() >= sent);
-            if refusals >= FEW_REFUSALS || wait >= deadline.remaining(self.database.now()) {
-                tracing::warn!(
-                    rows = keys.len(),
-                    error = reason,
-                    "published rows were not deleted; they will be published again"
-                );
-                return;
-            }
-            attempt = attempt.saturating_add(1);
-            tokio::time::sleep(wait).await;
-        }
-    }
-
-    /// Returns `false` if the row may still need the update.
-    async fn update(&self, update: Result<Update, BuildError>, retries: Retries, deadline: Deadline) -> bool {
-        let database = match retries {
-            Retries::Few => &self.database.with_few_refusals(),
-            Retries::UntilDeadline => &self.database,
-        };
-        let error = match update {
-            Ok(update) => match database.update(&update, deadline).await {
-                Ok(()) => return true,
-                // The row was published or quarantined in the meantime.
-                Err(error) if error.condition_failed(0) => return true,
-                Err(error) => redacted_message(&error),
-            },
-            Err(error) => redacted_message(&error),
-        };
-        tracing::warn!(error, "an outbox row was not updated; its event will be published again");
-        false
+    fn writer(&self, deadline: Deadline) -> RowWriter<'_> {
+        RowWriter { database: &self.database, table: &self.name, deadline }
     }
 
     fn mark_published(&self, row: &Row, stream_position: Option<String>) -> Result<Update, BuildError> {
