@@ -37,9 +37,17 @@ pub(crate) struct Table {
     pub(crate) stream: Option<String>,
     /// The ARN of the stream, which changes if it is created again.
     pub(crate) stream_arn: Option<String>,
-    pub(crate) indexes: Vec<String>,
+    /// The keys of each global index.
+    pub(crate) indexes: BTreeMap<String, Vec<Key>>,
     /// The TTL attribute, if TTL is enabled.
     pub(crate) ttl: Option<String>,
+}
+
+impl Table {
+    /// Returns whether an index has these keys: their names, and whether they are strings.
+    pub(crate) fn has_index(&self, name: &str, keys: [(&str, bool); 2]) -> bool {
+        self.indexes.get(name).is_some_and(|found| found.iter().map(|key| (key.name.as_str(), key.is_string)).eq(keys))
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -124,12 +132,13 @@ async fn tables(aws: &Aws, system: &System) -> Result<BTreeMap<String, Table>, F
         let ttl = ttl.filter(|ttl| ttl.time_to_live_status().is_some_and(is_enabled));
         let Some(described) = described else { return Ok(None) };
         let stream = described.stream_specification().filter(|stream| stream.stream_enabled());
-        let indexes = described.global_secondary_indexes().iter().filter_map(|index| index.index_name());
+        let keys = |schema: &[KeySchemaElement]| schema.iter().map(|key| Key::new(&described, key)).collect();
+        let indexes = described.global_secondary_indexes().iter();
         let table = Table {
-            keys: described.key_schema().iter().map(|key| Key::new(&described, key)).collect(),
+            keys: keys(described.key_schema()),
             stream: stream.and_then(|stream| stream.stream_view_type()).map(|view| view.as_str().to_owned()),
             stream_arn: described.latest_stream_arn().map(str::to_owned),
-            indexes: indexes.map(str::to_owned).collect(),
+            indexes: indexes.filter_map(|index| Some((index.index_name.clone()?, keys(index.key_schema())))).collect(),
             ttl: ttl.and_then(|ttl| ttl.attribute_name),
         };
         Ok(Some((name.to_owned(), table)))

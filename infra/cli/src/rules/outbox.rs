@@ -99,11 +99,11 @@ impl Doctor<'_> {
             }
         }
         if system.keep_days(outbox) > 0 {
-            if !table.indexes.iter().any(|index| index == "pending") {
+            if !table.has_index("pending", [("pending", true), ("sk", true)]) {
                 self.report(
                     "outbox-index",
                     outbox,
-                    "it keeps published events, but has no index \"pending\"",
+                    "it keeps published events, but has no index \"pending\" with the keys pending and sk",
                     "the sweeper fails, so events that the relay could not publish are never published",
                     "add the index, as docs/how-to/replay.md describes",
                 );

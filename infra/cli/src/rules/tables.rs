@@ -37,12 +37,12 @@ impl Doctor<'_> {
         }
         for name in system.values("QUARANTINE_TABLE") {
             if let Some(table) = self.facts.tables.get(name)
-                && !table.indexes.iter().any(|index| index == "by_owner")
+                && !table.has_index("by_owner", [("owner", true), ("last_failed_at", false)])
             {
                 self.report(
                     "quarantine-index",
                     name,
-                    "it has no index \"by_owner\"",
+                    "it has no index \"by_owner\" with the keys owner and last_failed_at (a number)",
                     "nobody can list the messages that need a person",
                     "add the index, as docs/reference.md describes",
                 );

@@ -103,11 +103,15 @@ impl Changed<'_> {
     fn table(&self, name: &str) -> Table {
         let is_string = self.get::<String>(&format!("{name}.key_type")) == "S";
         let keys: Vec<String> = self.get(&format!("{name}.keys"));
+        let index = |index: String| {
+            let keys: Vec<(String, String)> = self.get(&format!("{name}.index_keys"));
+            (index, keys.into_iter().map(|(name, kind)| Key { name, is_string: kind == "S" }).collect())
+        };
         Table {
             keys: keys.into_iter().map(|name| Key { name, is_string }).collect(),
             stream: self.get(&format!("{name}.stream")),
             stream_arn: Some(STREAM.into()),
-            indexes: self.get(&format!("{name}.indexes")),
+            indexes: self.get::<Vec<String>>(&format!("{name}.indexes")).into_iter().map(index).collect(),
             ttl: self.get(&format!("{name}.ttl")),
         }
     }
