@@ -64,7 +64,10 @@ export function requireKeys(scope: Construct, property: string, table: dynamodb.
   const found = resource.keySchema.map((key) => ('attributeName' in key ? key.attributeName : '?'));
   if (found.join() !== keys.join() && ![...found, ...keys].some((key) => Token.isUnresolved(key))) {
     const remedy =
-      property === 'inboxTable' ? '; name other keys in INBOX_PARTITION_KEY and INBOX_SORT_KEY of functionOptions.environment' : '';
+      property === 'inboxTable'
+        ? '; name other keys in INBOX_PARTITION_KEY and INBOX_SORT_KEY of functionOptions.environment. If it has inbox rows of stored ' +
+          'format 1, also set FORMAT_1_INBOX_TABLE to its name, or their events can be applied again'
+        : '';
     throw new Error(
       `${scope.node.path}: ${property} is ${table.node.path}, which has the keys ${found.join(' and ')}, but needs ` +
         `${keys.join(' and ')}${remedy}`,
