@@ -32,15 +32,22 @@ test-tools: .local/nextest examples browser $(CDK_TEMPLATE)
 	$(VENV) emulator cargo-lambda sam
 
 test: test-tools build ## run every test
+	@# Each of the two uses about one core.
+	echo test-guides test-scripts | xargs -n 1 -P 2 $(MAKE)
+	cd infra/local && ../../.local/emulator/bin/python -m tests.demo_test
+	$(NEXTEST) nextest run --workspace --all-targets $(FEATURES)
+
+.PHONY: test-guides test-scripts
+test-guides:
 	cargo test --workspace --doc $(FEATURES)
+	cd infra/local && ../../.local/emulator/bin/python -m tests.starter_test
+	cd infra/local && ../../.local/emulator/bin/python -m tests.localstack_test
+
+test-scripts:
 	cd infra/local && ../../.local/emulator/bin/python -m unittest discover -s tests -t .
 	cd infra/check && ../../.local/sam/bin/python -m unittest
 	cd infra/dev && ../../.local/emulator/bin/python -m unittest
-	cd infra/local && ../../.local/emulator/bin/python -m tests.starter_test
-	cd infra/local && ../../.local/emulator/bin/python -m tests.localstack_test
 	cd infra/local && ../../.local/emulator/bin/python -m tests.permissions_test
-	cd infra/local && ../../.local/emulator/bin/python -m tests.demo_test
-	$(NEXTEST) nextest run --workspace --all-targets $(FEATURES)
 
 lint: lint-scripts ## check the format, and run clippy and the other linters
 	cargo fmt --all --check
