@@ -90,7 +90,13 @@ pub(crate) async fn repair(world: &Arc<World>) {
     // The rows of relay and sweeper go to topics.
     let relays = ["outbox-relay", "outbox-sweeper"].map(|owner| (owner, queue_url(world, Subscriber::Billing)));
     for (owner, queue) in queues.into_iter().chain(relays) {
-        for message in quarantine.summaries(Some(owner), None).await.unwrap().entries {
+        let mut page = quarantine.summaries(Some(owner), None).await.unwrap();
+        let mut messages = page.entries;
+        while page.next.is_some() {
+            page = quarantine.summaries(Some(owner), page.next).await.unwrap();
+            messages.append(&mut page.entries);
+        }
+        for message in messages {
             let entry = quarantine.load(&message.key).await.unwrap().unwrap();
             clients::resolve(world, &database, &entry.message).await;
             replay.redrive(&quarantine, &entry, &queue, deadline()).await.unwrap();
