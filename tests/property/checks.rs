@@ -107,7 +107,7 @@ pub(crate) fn response(queue: &Queue, batch: &Batch, response: &Response) -> Che
     Ok(())
 }
 
-/// Only failed messages are delayed, at least until the deadline, and each FIFO group by one time.
+/// Only failed messages are delayed, at least until the response, and each FIFO group by one time.
 pub(crate) fn delays(
     delays: &[(String, u32)],
     queue: &Queue,
@@ -127,7 +127,14 @@ pub(crate) fn delays(
             continue;
         }
         let delay = Duration::from_secs(u64::from(*seconds));
-        prop_assert!(delay >= remaining, "{} is delayed by {delay:?}, but {remaining:?} remain", message.id);
+        // An event that waits for earlier ones only leaves time for the response, and its FIFO group returns with it.
+        let may_wait = batch
+            .positions
+            .iter()
+            .map(|position| &queue.messages[*position])
+            .any(|other| matches!(other.kind, Kind::Next(_)) && (queue.is_fifo || other.id == message.id));
+        let least = if may_wait { remaining.min(Duration::from_secs(5)) } else { remaining };
+        prop_assert!(delay >= least, "{} is delayed by {delay:?}, but {remaining:?} remain", message.id);
         prop_assert!(*seconds <= 12 * 3600, "SQS does not allow {delay:?}");
         if queue.is_fifo && message.anomaly != Anomaly::NoGroup {
             let delay_of_group = *groups.entry(&message.group).or_insert(*seconds);
