@@ -182,12 +182,13 @@ enum Broken {
     Fails(Arc<Mutex<Vec<usize>>>),
     Panics,
     Hangs,
+    Crawls(MemoryQueue),
 }
 
 impl Queue for Broken {
     fn delay<'a>(
         &'a self,
-        _queue_arn: &'a str,
+        queue_arn: &'a str,
         entries: &'a [(String, u32)],
     ) -> BoxFuture<'a, Result<(), Box<dyn Error + Send + Sync>>> {
         Box::pin(async move {
@@ -195,6 +196,10 @@ impl Queue for Broken {
                 Self::Fails(sizes) => sizes.lock().unwrap().push(entries.len()),
                 Self::Panics => panic!("on purpose"),
                 Self::Hangs => pending().await,
+                Self::Crawls(queue) => {
+                    tokio::time::sleep(Duration::from_millis(700)).await;
+                    return queue.delay(queue_arn, entries).await;
+                }
             }
             Err("scripted by the test".into())
         })
@@ -241,4 +246,29 @@ fn a_new_message_returns_soon_if_one_that_runs_before_it_stops_the_process() {
     let after_slow_batch = scenario.timeout(Duration::from_millis(500)).when(payment("c", PaySlowly));
     after_slow_batch.when_batch([payment("a", Pay), payment("b", Pay).receive_count(8)]);
     assert!(matches!(seconds(&queue)[..], [..=10, (192..)]), "{:?}", queue.delays());
+}
+
+#[test]
+fn a_queue_that_is_too_slow_during_the_batch_still_gets_the_final_delay() {
+    let queue = MemoryQueue::default();
+    let scenario =
+        given().consumer(|kit| builder(kit).queue(Arc::new(Broken::Crawls(queue.clone()))).on(handle).build());
+    scenario.timeout(Duration::from_secs(5)).when(failing(12));
+    assert!(matches!(queue.delays()[..], [(_, 675..=900)]), "{:?}", queue.delays());
+}
+
+#[test]
+fn a_batch_of_one_second_is_slow_only_for_a_consumer_that_makes_calls() {
+    for (makes_calls, first) in [(false, "receipt-of-m-11"), (true, "receipt-of-m-12")] {
+        let queue = MemoryQueue::default();
+        given()
+            .consumer(|kit| {
+                let builder = builder(kit).queue(Arc::new(queue.clone())).on(handle);
+                if makes_calls { builder.pending_calls("pending-calls").build() } else { builder.build() }
+            })
+            .timeout(Duration::from_secs(30))
+            .when_batch((0..10).map(|_| payment("a", PaySlowly).receive_count(3)))
+            .when_batch([payment("a", Pay), payment("b", Pay).receive_count(8)]);
+        assert_eq!(queue.deleted().last().unwrap(), first);
+    }
 }
