@@ -319,8 +319,8 @@ impl Execution<'_> {
 
     /// Returns the timeout of a request that is sent now, or `None` if it must wait for another delivery.
     ///
-    /// A timeout makes a call without a key unknown, so it gets as long as at the start of the invocation, and neighbours
-    /// can only shorten the time for its commit. Its handler and its credentials count, because every delivery needs them.
+    /// A call without a key is unknown after a timeout, so earlier records must not shorten its timeout. They can only
+    /// shorten the time for its commit. Its own handler and credentials do count, because every delivery needs them.
     fn timeout(&self, credentials_time: Duration) -> Option<Duration> {
         let Delivery { now: start, deadline, trace, .. } = self.delivery;
         let now = self.committer.database.now();
