@@ -3,13 +3,13 @@
 use oncebox::consumer::Consumer;
 use oncebox::decode::{self, S3Object};
 use oncebox::effect::Effects;
-use oncebox::event::Message;
+use oncebox::event::{Envelope, Message};
 use oncebox::quarantine::Reason;
-use oncebox_testing::{Scenario, SqsMessage, item, number, text};
+use oncebox_testing::{Kit, Scenario, SqsMessage, item, number, text};
 use serde_json::{Value, json};
 
 use super::{decoding, message, on_event_bus, plain, s3_record};
-use crate::fixture::Does::Pay;
+use crate::fixture::Does::{Hang, Pay};
 use crate::fixture::{builder, given, paid, pay};
 
 #[test]
@@ -17,6 +17,40 @@ fn a_retry_of_put_events_is_a_duplicate() {
     decoding([decode::event_bridge().id("/detail/eventId")])
         .when_batch(["b-1", "b-2"].map(|bus_id| message(&on_event_bus(bus_id, "shop", &plain("e-1", Pay)))))
         .then_verdicts(["applied", "duplicate"]);
+}
+
+#[test]
+fn a_retry_of_put_events_is_a_duplicate_if_the_handler_takes_the_whole_event() {
+    async fn pay_account(event: Message<Value>) -> anyhow::Result<Effects> {
+        Ok(Effects::new().update(pay(event["detail"]["account"].as_str().unwrap())?))
+    }
+    let event = |bus_id, id: Value, handler| on_event_bus(bus_id, "shop", &plain(id, handler));
+    let first = event("b-1", json!(7), Pay);
+    let mut with_resources = first.clone();
+    with_resources["resources"] = json!(["another"]);
+    for decoder in [decode::json("shop").event_type("/detail-type"), decode::event_bridge().data("")] {
+        let consumer = |kit: &Kit| {
+            builder(kit).decode(decoder.clone().id("/detail/eventId")).on_type("Payment", pay_account).build()
+        };
+        given()
+            .consumer(consumer)
+            .when_batch([&first, &event("b-2", json!(7), Pay), &event("b-3", json!("7"), Pay)].map(message))
+            .then_verdicts(["applied", "duplicate", "duplicate"])
+            .when_batch([&event("b-4", json!(7), Hang), &with_resources].map(message))
+            .then_verdicts(["permanent", "permanent"])
+            .then_item("accounts", ["a"], paid(1))
+            // A version that hashes the whole event does not compare this with its own hash.
+            .then_item("inbox", ["payments#shop#7"], |row| {
+                assert!(row["content_hash"].as_s().unwrap().starts_with("1e:"))
+            });
+
+        let hash_of_whole = Envelope::new("shop", "7", "Payment", &first).unwrap().content_hash();
+        given()
+            .item("inbox", item([("pk", text("payments#shop#7")), ("content_hash", text(hash_of_whole))]))
+            .consumer(consumer)
+            .when(message(&first))
+            .then_duplicate();
+    }
 }
 
 #[test]

@@ -257,6 +257,7 @@ impl Json {
             let version = lenient::whole_number(&version).and_then(|version| version.try_into().ok());
             event.schema_version = version.ok_or_else(|| invalid(&self.schema_version, "a whole number"))?;
         }
+        event.has_bus_event = event_bus_detail(event.data.get()).is_some();
         event.alternative_hash = self.hash_with_other_id_form(&event);
         Ok(event)
     }

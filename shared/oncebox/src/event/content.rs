@@ -1,8 +1,9 @@
 //! The hash of an event's content, which stays the same when a service parses the JSON and writes it again.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
-use serde_json::value::RawValue;
+use serde_json::value::{RawValue, to_raw_value};
 use sha2::{Digest, Sha256};
 
 use crate::json::Text;
@@ -20,6 +21,16 @@ pub(super) fn content_hash(attributes: [&str; 3], data: &RawValue) -> String {
     }
     add_json(&mut canonical, data.get());
     format!("{VERSION}:{}", hex::encode(Sha256::digest(canonical)))
+}
+
+/// Returns the hash of data that is a whole EventBridge event, without what changes when its producer retries.
+///
+/// It has a version of its own, such as `1e:6e34…`, because a stored [`content_hash`] of the same event has these parts.
+pub(super) fn bus_event_hash(attributes: [&str; 3], event: &RawValue) -> String {
+    let mut members: BTreeMap<String, &RawValue> = serde_json::from_str(event.get()).unwrap_or_default();
+    members.retain(|name, _| !matches!(name.as_str(), "id" | "time" | "replay-name"));
+    let stable = to_raw_value(&members).ok().filter(|_| !members.is_empty());
+    content_hash(attributes, stable.as_deref().unwrap_or(event)).replacen(':', "e:", 1)
 }
 
 /// Returns whether a stored hash shows that another event has the same key. A hash of another version shows nothing.

@@ -132,6 +132,7 @@ impl Emit {
             },
             hops: self.hops,
             alternative_hash: None,
+            has_bus_event: false,
             extensions: self.extensions,
             data: self.data.map_err(|problem| format!("the data of {event_type} {problem}"))?,
         })

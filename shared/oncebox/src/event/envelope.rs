@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::content::{content_hash, is_other_content};
+use super::content::{bus_event_hash, content_hash, is_other_content};
 use super::extensions::{Extended, Extensions};
 use super::identity::{event_key, event_time};
 use super::lenient;
@@ -55,6 +55,9 @@ pub struct Envelope {
     /// stored.
     #[debug(skip)]
     pub(crate) alternative_hash: Option<String>,
+    /// Whether the data is a whole EventBridge event, whose copies differ in what EventBridge adds.
+    #[debug(skip)]
+    pub(crate) has_bus_event: bool,
 }
 
 /// Trace, correlation and causation of an event.
@@ -208,6 +211,7 @@ impl Envelope {
             cause: Cause::default(),
             hops: 0,
             alternative_hash: None,
+            has_bus_event: false,
             extensions: Extensions::default(),
             data,
         }
@@ -252,6 +256,7 @@ impl Envelope {
                 causation_id: string(read.causationid),
             },
             alternative_hash: None,
+            has_bus_event: false,
             hops: whole_number(read.hops, "hops").ok().flatten().unwrap_or_default(),
             extensions,
             data,
@@ -299,7 +304,8 @@ impl Envelope {
     /// order of keys and the form of numbers.
     #[must_use]
     pub fn content_hash(&self) -> String {
-        content_hash([&self.event_type, &self.aggregate_type, &self.aggregate_id], &self.data)
+        let hash = if self.has_bus_event { bus_event_hash } else { content_hash };
+        hash([&self.event_type, &self.aggregate_type, &self.aggregate_id], &self.data)
     }
 
     /// Returns whether a stored content hash shows that another event has the same key.
