@@ -3,11 +3,18 @@
 //! The errors of serde quote values, and the path to an error can contain the keys of a map, which are data too. Serde
 //! has no reflection, so this module learns about the type by parsing small documents that are wrong on purpose.
 
+use std::collections::{HashMap, VecDeque};
+
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use serde_path_to_error::Segment;
 
 use super::{Envelope, Malformed, lenient};
+
+const MISSING: &str = "missing field `";
+/// How many bytes of data are parsed again at most to find a field that serde does not name.
+const MAX_SEARCHED_BYTES: usize = 1 << 20;
 
 /// Parses the data of an event. Languages with one type of number can write an integer as `250.0`.
 pub(crate) fn parse<E: DeserializeOwned>(event: &Envelope) -> Result<E, Malformed> {
@@ -30,14 +37,14 @@ fn explain<E: DeserializeOwned>(data: &str) -> Option<String> {
     let error = serde_path_to_error::deserialize::<_, E>(&mut serde_json::Deserializer::from_str(data)).err()?;
     let mut path: Vec<Segment> = error.path().iter().cloned().collect();
     let message = error.inner().to_string();
-    let named_field = |start| Some(Segment::Map { key: message.strip_prefix(start)?.split('`').next()?.to_owned() });
+    let named_field = |start| Some(Segment::Map { key: field_after(start, &message)?.to_owned() });
     if message.starts_with("recursion limit") {
         return Some("it has more than 127 levels of nesting".to_owned());
     }
     if let Some(field) = named_field("duplicate field `") {
         return Some(format!("{} has `{field}` twice", place::<E>(&path)));
     }
-    if let Some(field) = named_field("missing field `") {
+    if let Some(field) = named_field(MISSING) {
         let problem = format!("{} has no `{field}`", place::<E>(&path));
         path.push(field);
         let kind = expected_at::<E>(&path).map(|kind| format!(", which must be {kind}"));
@@ -50,11 +57,72 @@ fn explain<E: DeserializeOwned>(data: &str) -> Option<String> {
     Some(match expectation(&message).or_else(|| expected_at::<E>(&path)) {
         // With `flatten` or `tag`, serde reads an object first, and then no longer knows the field.
         Some(kind) if expected_at::<E>(&path).is_some_and(|outer| !kind.starts_with(&outer) && is_object(&outer)) => {
-            format!("{} has a field that must be {kind}", place::<E>(&path))
+            let (field, kind) = match find_wrong_field::<E>(data, &path) {
+                Some((name, kind)) => (format!("a field `{name}`"), kind),
+                None => ("a field".to_owned(), kind),
+            };
+            format!("{} has {field} that must be {kind}", place::<E>(&path))
         }
         Some(kind) => format!("{} must be {kind}", place::<E>(&path)),
         None => format!("{} has a value that the type does not allow", place::<E>(&path)),
     })
+}
+
+fn field_after<'a>(start: &str, message: &'a str) -> Option<&'a str> {
+    message.strip_prefix(start)?.split('`').next()
+}
+
+/// Returns the name of a required field below `path` that has a wrong value, and what it must be.
+///
+/// It removes wrong values until the type misses one of them. That name comes from the type, so it is not data.
+fn find_wrong_field<E: DeserializeOwned>(data: &str, path: &[Segment]) -> Option<(String, String)> {
+    let error = |value: &Value| E::deserialize(value).err().map(|error| error.to_string());
+    let mut value: Value = serde_json::from_str(data).ok()?;
+    let mut problem = error(&value)?;
+    let mut removed = HashMap::new();
+    for (object, name) in members(&value, path, MAX_SEARCHED_BYTES / data.len()) {
+        let (kind, mut changed) = (expectation(&problem)?, value.clone());
+        let wrong = if kind == "a boolean" { json!(0.5) } else { json!(true) };
+        let Some(member) = changed.pointer_mut(&object).and_then(|members| members.get_mut(&name)) else { continue };
+        // The wrong member has the value that the error quotes, and the type that it expects.
+        let quoted = quote(&std::mem::replace(member, wrong));
+        if !problem.contains(&quoted) || error(&changed).and_then(|other| expectation(&other)).as_ref() != Some(&kind) {
+            continue;
+        }
+        value.pointer_mut(&object)?.as_object_mut()?.remove(&name);
+        problem = error(&value)?;
+        removed.insert(name, kind);
+        if let Some(name) = field_after(MISSING, &problem) {
+            return removed.remove_entry(name);
+        }
+    }
+    None
+}
+
+/// Returns how serde's errors quote a value, such as `: string "1", `.
+fn quote(value: &Value) -> String {
+    let message = <()>::deserialize(value).map_or_else(|error| error.to_string(), |()| ": null, ".to_owned());
+    message.trim_start_matches("invalid type").trim_end_matches("expected unit").to_owned()
+}
+
+/// Returns the first members of the objects at and below `path`, each with the JSON pointer of its object.
+fn members(data: &Value, path: &[Segment], limit: usize) -> Vec<(String, String)> {
+    let step = |name: &str| format!("/{}", name.replace('~', "~0").replace('/', "~1"));
+    let steps = path.iter().map(|segment| match segment {
+        Segment::Seq { index } => format!("/{index}"),
+        named => step(&named.to_string()),
+    });
+    let start: String = steps.collect();
+    let (mut found, mut waiting) = (Vec::new(), VecDeque::from_iter(data.pointer(&start).map(|value| (start, value))));
+    while let Some((pointer, value)) = waiting.pop_front().filter(|_| found.len() < limit) {
+        for (name, member) in value.as_object().into_iter().flatten().take(limit - found.len()) {
+            waiting.push_back((pointer.clone() + &step(name), member));
+            found.push((pointer.clone(), name.clone()));
+        }
+        let items = value.as_array().into_iter().flatten().enumerate().take(limit.saturating_sub(waiting.len()));
+        waiting.extend(items.map(|(index, item)| (format!("{pointer}/{index}"), item)));
+    }
+    found
 }
 
 fn is_object(expected: &str) -> bool {
@@ -98,10 +166,6 @@ fn expectation(message: &str) -> Option<String> {
 #[cfg(test)]
 #[allow(dead_code, reason = "the types are only parsed")]
 mod tests {
-    use std::collections::HashMap;
-
-    use serde::Deserialize;
-
     use super::*;
 
     #[derive(Deserialize)]
@@ -113,6 +177,7 @@ mod tests {
         address: Option<std::net::Ipv4Addr>,
         rest: Option<Value>,
         payment: Option<Payment>,
+        refund: Option<Payment>,
     }
 
     #[derive(Deserialize)]
@@ -124,7 +189,16 @@ mod tests {
     #[derive(Deserialize)]
     #[serde(tag = "kind")]
     enum Payment {
-        Card { cents: u64 },
+        Card {
+            cents: u64,
+            fee: u64,
+            tip: Option<u64>,
+        },
+        Split {
+            lines: Vec<Line>,
+            #[serde(flatten)]
+            shares: HashMap<String, u64>,
+        },
     }
 
     #[derive(Deserialize)]
@@ -146,10 +220,26 @@ mod tests {
             (r#"{"by_mail":{"SECRET":{"is_gift":"SECRET"}}}"#, "the field `by_mail.*.is_gift` must be a boolean"),
             (r#"{"state":"SECRET"}"#, "the field `state` must be `Open` or `Paid`"),
             (r#"{"address":"SECRET"}"#, "the field `address` must be IPv4 address"),
-            (r#"{"payment":{"kind":"Card","cents":"1"}}"#, "the field `payment` has a field that must be u64"),
             (&nested, "it has more than 127 levels of nesting"),
         ] {
             assert_eq!(explain::<Order>(data).as_deref(), Some(expected));
+        }
+    }
+
+    #[test]
+    fn a_field_of_a_tagged_or_flattened_type_is_named_but_no_key_of_a_map() {
+        for (payment, expected) in [
+            (r#""kind":"Card","cents":1,"fee":"SECRET""#, "a field `fee` that must be u64"),
+            (r#""kind":"Card","cents":1,"fee":-1"#, "a field `fee` that must be u64"),
+            (r#""kind":"Card","cents":null,"fee":null"#, "a field `cents` that must be u64"),
+            (r#""kind":"Card","cents":"1","fee":"2""#, "a field `cents` that must be u64"),
+            (r#""kind":"Split","lines":[{"is_gift":1}]"#, "a field `is_gift` that must be a boolean"),
+            (r#""kind":"Card","cents":1,"fee":1,"tip":"1""#, "a field that must be u64"),
+            (r#""kind":"Split","lines":[],"SECRET":"1""#, "a field that must be u64"),
+        ] {
+            let refund = r#"{"kind":"Card","cents":"x","fee":1}"#;
+            let found = explain::<Order>(&format!(r#"{{"account":"a","payment":{{{payment}}},"refund":{refund}}}"#));
+            assert_eq!(found, Some(format!("the field `payment` has {expected}")));
         }
     }
 }
