@@ -14,6 +14,7 @@ use aws_sdk_dynamodb::types::error::ConditionalCheckFailedException;
 use aws_sdk_dynamodb::types::{
     DeleteRequest, Put, ReturnValuesOnConditionCheckFailure, TransactWriteItem, Update, WriteRequest,
 };
+use aws_smithy_runtime_api::client::interceptors::SharedInterceptor;
 use futures::future::BoxFuture;
 use hyper_util::client::legacy::Error as HttpError;
 
@@ -34,7 +35,9 @@ impl DynamoStore {
     /// Uses `client`. Share one HTTP client between all SDK clients of a function.
     #[must_use]
     pub fn new(client: Client) -> Self {
-        let config = client.config().to_builder().retry_config(RetryConfig::disabled()).interceptor(NoteSending);
+        let mut config = client.config().to_builder().retry_config(RetryConfig::disabled());
+        // For another interceptor, the SDK looks up in each phase of each request whether it is disabled.
+        config.push_interceptor(SharedInterceptor::permanent(NoteSending));
         Self { client, without_retries: Client::from_conf(config.build()) }
     }
 }
