@@ -16,8 +16,11 @@ pub(crate) struct BodyHash([u8; 32]);
 
 impl BodyHash {
     pub(crate) fn of(event: &Envelope) -> Self {
-        let digest = Sha256::new().chain_update(&event.event_type).chain_update([0]).chain_update(event.data.get());
-        Self(digest.finalize().into())
+        Self::new(&event.event_type, event.data.get())
+    }
+
+    pub(crate) fn new(event_type: &str, data: &str) -> Self {
+        Self(Sha256::new().chain_update(event_type).chain_update([0]).chain_update(data).finalize().into())
     }
 
     /// Returns the hash as it is stored.

@@ -48,14 +48,16 @@ pub(super) mod names {
 ///     }
 /// }
 /// ```
-#[derive(Debug, Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub struct InboxKey {
     table: InboxTable,
     pk: String,
     event_type: String,
     content_hash: String,
     alternative_hash: Option<String>,
-    format_1_hash: BodyHash,
+    /// For the comparison with a row of format 1, which has another hash.
+    #[debug(skip)]
+    data: String,
     processed_at: i64,
     expires_at: i64,
 }
@@ -107,7 +109,7 @@ impl InboxKey {
             event_type: envelope.event_type.clone(),
             content_hash: envelope.content_hash(),
             alternative_hash: envelope.alternative_hash.clone(),
-            format_1_hash: BodyHash::of(envelope),
+            data: envelope.data.get().to_owned(),
             processed_at: now.as_millisecond(),
             expires_at: occurred_at.max(now).as_second().saturating_add(window),
         }
@@ -157,7 +159,9 @@ impl InboxKey {
         match row.and_then(|row| row.string(names::CONTENT_HASH)) {
             Some(hash) if self.alternative_hash.as_deref() == Some(&*hash) => TransactionFailure::Duplicate,
             Some(hash) if is_other_content(&hash, &self.content_hash) => TransactionFailure::IdReused,
-            None if row.is_some_and(|row| self.format_1_hash.contradicts(row)) => TransactionFailure::IdReused,
+            None if row.is_some_and(|row| BodyHash::new(&self.event_type, &self.data).contradicts(row)) => {
+                TransactionFailure::IdReused
+            }
             _ => TransactionFailure::Duplicate,
         }
     }
