@@ -103,6 +103,18 @@ async fn messages_that_are_refused_together_are_sent_one_by_one() {
 }
 
 #[tokio::test]
+async fn a_fifo_queue_gets_a_deduplication_id() {
+    let has_id: Respond = |request| match request.split_once(r#""MessageDeduplicationId":""#) {
+        Some((_, id)) if id.find('"') == Some(64) => ACCEPTED,
+        _ => DENIED,
+    };
+    let fixture = relay_to(&server(has_id).await.0, r#"{"Fifo": ["https://queue.fifo"]}"#);
+    fixture.write("Fifo", ["a-1"]);
+    assert_eq!(fixture.deliver().await, None);
+    assert!(fixture.rows().is_empty());
+}
+
+#[tokio::test]
 async fn events_wait_if_an_operator_can_repair_why_their_queue_refuses_them() {
     let errors: [Respond; 4] = [
         |_| (400, r#"{"__type": "com.amazonaws.sqs#QueueDoesNotExist"}"#),

@@ -141,6 +141,14 @@ async fn events_with_the_same_id_have_different_deduplication_ids() {
     assert_eq!(accepted.iter().map(|(_, message)| &message.deduplication_id).collect::<HashSet<_>>().len(), 3);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_publisher_of_your_own_gets_deduplication_ids_for_standard_destinations_too() {
+    let fixture = Fixture::new();
+    fixture.memory.put_item("outbox", fixture.row("Standard", "a-1"));
+    fixture.deliver().await;
+    assert_eq!(fixture.publisher.accepted()[0].1.deduplication_id.len(), 64);
+}
+
 /// A commit that is retried can follow one with a later event id.
 #[tokio::test(start_paused = true)]
 async fn after_an_outage_the_sweeper_keeps_the_order_of_the_stream() {

@@ -181,6 +181,10 @@ impl Clients {
 }
 
 impl Publisher for AwsPublisher {
+    fn needs_deduplication_id(&self, destination: &Destination) -> bool {
+        destination.is_fifo()
+    }
+
     fn publish<'a>(
         &'a self,
         destination: &'a Destination,

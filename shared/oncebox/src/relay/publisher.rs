@@ -16,6 +16,12 @@ pub trait Publisher: Debug + Send + Sync + 'static {
         destination: &'a Destination,
         messages: &'a [OutboundMessage],
     ) -> BoxFuture<'a, Vec<Result<(), PublishError>>>;
+
+    /// Returns whether [`publish`](Self::publish) reads the deduplication id of messages for this destination (default:
+    /// `true`). Otherwise the id is empty, which saves a hash of each body.
+    fn needs_deduplication_id(&self, _destination: &Destination) -> bool {
+        true
+    }
 }
 
 /// A message for one destination.
@@ -59,10 +65,8 @@ impl OutboundMessage {
         self.attributes.iter().map(|(name, value)| (*name, value.as_str())).chain(extensions)
     }
 
-    /// `replay_id` is part of the deduplication id in a replay, so that FIFO destinations do not drop the message.
-    pub(super) fn new(row: &Row, replay_id: Option<&str>, message_group: Option<&str>) -> Self {
-        // Event ids can be counters, which are unique only within their source or aggregate.
-        let hash = sha256_hex(&row.body);
+    /// Creates a message without a deduplication id.
+    pub(super) fn new(row: &Row, message_group: Option<&str>) -> Self {
         Self {
             body: row.body.clone(),
             attributes: row.type_attributes().map(|(name, value)| (name, value.to_owned())).collect(),
@@ -70,7 +74,14 @@ impl OutboundMessage {
             original_attributes: None,
             event_id: row.event_id.clone(),
             group_id: visible_ascii_or_hash(message_group.unwrap_or(&row.aggregate), MAX_GROUP_ID),
-            deduplication_id: if let Some(replay_id) = replay_id { format!("{hash}~{replay_id}") } else { hash },
+            deduplication_id: String::new(),
         }
     }
+}
+
+/// Returns the deduplication id of a row. In a replay, it has `replay_id`, so that FIFO destinations do not drop the message.
+pub(super) fn deduplication_id(row: &Row, replay_id: Option<&str>) -> String {
+    // Event ids can be counters, which are unique only within their source or aggregate.
+    let hash = sha256_hex(&row.body);
+    if let Some(replay_id) = replay_id { format!("{hash}~{replay_id}") } else { hash }
 }

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::health::{Approach, Counts, Health};
 use super::publication::{Publication, State};
+use super::publisher::deduplication_id;
 use super::{OutboundMessage, PublishError, Publisher};
 use crate::dynamodb::Database;
 use crate::event::MessageAttributes;
@@ -238,9 +239,11 @@ impl Lane<'_> {
     ) -> Option<Vec<Result<(), PublishError>>> {
         // Built here, so that only the requests in flight hold a second copy of the bodies.
         let (replay_id, group) = (self.sender.replay_id.as_deref(), self.sender.message_group.as_deref());
+        let needs_id = self.sender.publisher.needs_deduplication_id(self.destination);
         let message = |row| OutboundMessage {
+            deduplication_id: if needs_id { deduplication_id(row, replay_id) } else { String::new() },
             original_attributes: self.sender.original_attributes.clone(),
-            ..OutboundMessage::new(row, replay_id, group)
+            ..OutboundMessage::new(row, group)
         };
         let messages: Vec<_> = rows.iter().map(|(_, row)| message(*row)).collect();
         let (publisher, destination) = (Arc::clone(&self.sender.publisher), self.destination.clone());
