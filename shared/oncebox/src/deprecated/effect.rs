@@ -17,8 +17,8 @@ impl Effects {
     }
 
     pub fn on_failed(mut self, on_failed: OnFailed) -> Self {
-        match self.actions.last_mut() {
-            Some((_, last)) => *last = on_failed,
+        match self.on_condition_failed.last_mut() {
+            Some(last) => *last = on_failed,
             None => tracing::error!("on_failed has no effect before the first action; call it after its action"),
         }
         self

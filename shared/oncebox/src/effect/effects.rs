@@ -29,7 +29,10 @@ use crate::event::Emit;
 #[must_use = "effects are committed only if the handler returns them"]
 pub struct Effects {
     #[debug("<{} actions>", actions.len())]
-    pub(crate) actions: Vec<(TransactWriteItem, OnConditionFailed)>,
+    pub(crate) actions: Vec<TransactWriteItem>,
+    /// One for each action.
+    #[debug(skip)]
+    pub(crate) on_condition_failed: Vec<OnConditionFailed>,
     pub(crate) events: Vec<Emit>,
 }
 
@@ -111,7 +114,8 @@ impl Effects {
 
     /// Adds an action, and sets what happens if its condition is false.
     pub fn write_or(mut self, action: TransactWriteItem, on_condition_failed: OnConditionFailed) -> Self {
-        self.actions.push((action, on_condition_failed));
+        self.actions.push(action);
+        self.on_condition_failed.push(on_condition_failed);
         self
     }
 }

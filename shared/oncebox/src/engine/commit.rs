@@ -86,13 +86,12 @@ impl Committer {
             return permanent("the consumer has no inbox table");
         };
         // The inbox key is at position 0, and the end of an HTTP call at the last position.
-        let (writes, on_condition_failed): (Vec<_>, Vec<_>) = effects.actions.into_iter().unzip();
-        let mut actions = Vec::with_capacity(writes.len() + effects.events.len() + 2);
+        let mut actions = Vec::with_capacity(1 + effects.actions.len() + effects.events.len() + end_call.iter().len());
         match key.put() {
             Ok(put) => actions.push(put),
             Err(error) => return permanent(&error.to_string()),
         }
-        actions.extend(writes);
+        actions.extend(effects.actions);
         let rows = match self.outbox_rows(effects.events, delivery) {
             Ok((rows, puts)) => {
                 actions.extend(puts);
@@ -116,7 +115,9 @@ impl Committer {
             TransactionFailure::ConditionFailed(positions) if ends_call && positions.contains(&(actions.len() - 1)) => {
                 Attempt::Done(Verdict::Transient("another delivery has taken over the HTTP call".to_owned()))
             }
-            TransactionFailure::ConditionFailed(positions) => explain_conditions(&positions, &on_condition_failed),
+            TransactionFailure::ConditionFailed(positions) => {
+                explain_conditions(&positions, &effects.on_condition_failed)
+            }
             TransactionFailure::Rejected => permanent(&redacted_message(&error)),
             TransactionFailure::Retryable | TransactionFailure::OutcomeUnknown => {
                 Attempt::Done(Verdict::Transient(redacted_message(&error)))
@@ -128,7 +129,7 @@ impl Committer {
     pub(crate) fn check(&self, effects: Effects, delivery: &Delivery<'_>) -> Result<(), Verdict> {
         let (_, mut actions) = self.outbox_rows(effects.events, delivery).map_err(Verdict::Permanent)?;
         actions.extend(self.inbox_key(delivery.event, delivery.now).and_then(|key| key.put().ok()));
-        actions.extend(effects.actions.into_iter().map(|(action, _)| action));
+        actions.extend(effects.actions);
         check_size(&actions).map_err(Verdict::Permanent)
     }
 

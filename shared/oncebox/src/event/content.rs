@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::value::{RawValue, to_raw_value};
 use sha2::{Digest, Sha256};
 
+use super::sha256_hex;
 use crate::json::Text;
 
 /// The version of the canonical form, which begins each hash.
@@ -20,7 +21,7 @@ pub(super) fn content_hash(attributes: [&str; 3], data: &RawValue) -> String {
         add(&mut canonical, text);
     }
     add_json(&mut canonical, data.get());
-    format!("{VERSION}:{}", hex::encode(Sha256::digest(canonical)))
+    [VERSION, ":", &sha256_hex(&canonical)].concat()
 }
 
 /// Returns the hash of data that is a whole EventBridge event, without what changes when its producer retries.
@@ -134,13 +135,13 @@ pub(super) fn exact_number(number: &str) -> Option<String> {
     let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
     let (sign, mantissa) = mantissa.strip_prefix('-').map_or(("", mantissa), |mantissa| ("-", mantissa));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let all_digits = format!("{whole}{fraction}");
+    let all_digits = [whole, fraction].concat();
     let digits = all_digits.trim_end_matches('0');
     let zeros = i64::try_from(all_digits.len() - digits.len()).ok()?;
     let exponent =
         exponent.parse::<i64>().ok()?.checked_sub(i64::try_from(fraction.len()).ok()?)?.checked_add(zeros)?;
     let digits = digits.trim_start_matches('0');
-    Some(if digits.is_empty() { "0".to_owned() } else { format!("{sign}{digits}e{exponent}") })
+    Some(if digits.is_empty() { "0".to_owned() } else { [sign, digits, "e", &exponent.to_string()].concat() })
 }
 
 #[cfg(test)]

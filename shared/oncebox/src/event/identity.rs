@@ -12,7 +12,7 @@ const MAX_KEY: usize = 512;
 /// Returns the key of the event with this source and id, which [`Envelope::key`](super::Envelope::key) describes.
 #[must_use]
 pub fn event_key(source: &str, id: &str) -> String {
-    bounded_key(format!("{}#{id}", escape_hash_sign(source)))
+    bounded_key([&escape_hash_sign(source), "#", id].concat())
 }
 
 /// Returns when the event with this id was created, if the id is a UUID of version 7.
@@ -48,8 +48,14 @@ pub(crate) fn visible_ascii_or_hash(text: &str, max: usize) -> String {
     }
 }
 
-pub(crate) fn sha256_hex(text: &str) -> String {
-    hex::encode(Sha256::digest(text))
+pub(crate) fn sha256_hex(bytes: &(impl AsRef<[u8]> + ?Sized)) -> String {
+    to_hex(&Sha256::digest(bytes))
+}
+
+/// Does what `hex::encode` does, but not character by character.
+pub(super) fn to_hex(bytes: &[u8]) -> String {
+    let mut digits = vec![0; 2 * bytes.len()];
+    hex::encode_to_slice(bytes, &mut digits).ok().and_then(|()| String::from_utf8(digits).ok()).unwrap_or_default()
 }
 
 /// Returns the first 16 bytes of SHA-256, in which two of a billion lists are the same with a probability below 10^-20.

@@ -105,7 +105,7 @@ impl InboxKey {
         let occurred_at = envelope.occurred_at().ok().flatten().unwrap_or(now);
         Self {
             table,
-            pk: format!("{consumer}#{}", envelope.key()),
+            pk: [consumer, "#", &envelope.key()].concat(),
             event_type: envelope.event_type.clone(),
             content_hash: envelope.content_hash(),
             alternative_hash: envelope.alternative_hash.clone(),

@@ -96,33 +96,36 @@ struct JsonObject;
 
 impl<'w> FormatFields<'w> for JsonObject {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> fmt::Result {
-        write!(writer, "{{{}}}", JsonFields::write(fields))
+        writer.write_str(&JsonFields::object(fields))
     }
 
     fn add_fields(&self, current: &'w mut FormattedFields<Self>, fields: &Record<'_>) -> fmt::Result {
-        let added = JsonFields::write(fields);
         // An `Option` without a value adds nothing.
-        if !added.is_empty() {
+        if let Some(added) = JsonFields::object(fields).strip_prefix('{').filter(|added| *added != "}") {
             let separator = if current.fields == "{}" { "" } else { "," };
             current.fields.pop();
-            current.fields.extend([separator, &added, "}"]);
+            current.fields.extend([separator, added]);
         }
         Ok(())
     }
 }
 
-#[derive(Default)]
 struct JsonFields(Vec<u8>);
 
 impl JsonFields {
-    fn write(fields: impl RecordFields) -> String {
-        let mut json = Self::default();
+    /// Enough for the span of a record.
+    const CAPACITY: usize = 512;
+
+    fn object(fields: impl RecordFields) -> String {
+        let mut json = Self(Vec::with_capacity(Self::CAPACITY));
+        json.0.push(b'{');
         fields.record(&mut json);
+        json.0.push(b'}');
         String::from_utf8(json.0).unwrap_or_default()
     }
 
     fn add(&mut self, field: &Field, value: &impl Serialize) {
-        if !self.0.is_empty() {
+        if self.0.len() > 1 {
             self.0.push(b',');
         }
         let name = field.name();
