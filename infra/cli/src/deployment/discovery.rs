@@ -7,7 +7,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use super::aws::Aws;
 use super::gaps::Weight;
 use super::scope::Scope;
-use super::system::{CONCURRENT_REQUESTS, Function, Mapping, System, split_qualifier};
+use super::system::{CONCURRENT_REQUESTS, Function, Mapping, System, filter_patterns, split_qualifier};
 use crate::failure::Failure;
 
 /// Finds the functions of the stacks and those with the given names, or all functions of the Region.
@@ -132,6 +132,7 @@ async fn mapping(aws: &Aws, listed: &EventSourceMappingConfiguration) -> Mapping
         let whole = aws
             .gaps
             .note_detail(whole.map_err(Failure::of(format!("read the encrypted filter on {}", mapping.source))));
+        mapping.filter_patterns = filter_patterns(whole.as_ref().and_then(|whole| whole.filter_criteria()));
         mapping.has_filter = whole.is_none_or(|whole| {
             whole.filter_criteria_error().is_some()
                 || whole.filter_criteria().is_some_and(|criteria| !criteria.filters().is_empty())

@@ -1,7 +1,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use aws_sdk_lambda::types::{EventSourceMappingConfiguration, FunctionConfiguration};
+use aws_sdk_lambda::types::{EventSourceMappingConfiguration, FilterCriteria, FunctionConfiguration};
 use oncebox::config::Reader;
 use oncebox::inbox::{InboxTable, Retention};
 use oncebox::operations::{AppliedEvent, Quarantine, Replay, event_key};
@@ -77,6 +77,8 @@ pub(crate) struct Mapping {
     /// Whether a failing stream record is given up before the stream deletes it.
     pub(crate) gives_up: bool,
     pub(crate) has_filter: bool,
+    /// The JSON of each pattern of the filter. Empty if there is no filter, or if it could not be decrypted.
+    pub(crate) filter_patterns: Vec<String>,
     pub(crate) batch_size: Option<i32>,
     pub(crate) limits_concurrency: bool,
     /// How many invocations process one shard of a stream at the same time.
@@ -298,8 +300,15 @@ impl Mapping {
             // An error says that there is a filter, which Lambda could not decrypt.
             has_filter: mapping.filter_criteria_error().is_some()
                 || mapping.filter_criteria().is_some_and(|criteria| !criteria.filters().is_empty()),
+            filter_patterns: filter_patterns(mapping.filter_criteria()),
         }
     }
+}
+
+/// Returns the pattern of each filter. A filter without one matches every record.
+pub(super) fn filter_patterns(criteria: Option<&FilterCriteria>) -> Vec<String> {
+    let filters = criteria.map(FilterCriteria::filters).unwrap_or_default();
+    filters.iter().map(|filter| filter.pattern().unwrap_or("{}").to_owned()).collect()
 }
 
 /// Splits the ARN of a function from the alias or version at its end.

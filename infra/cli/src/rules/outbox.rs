@@ -6,6 +6,7 @@ use oncebox::outbox::{Destination, Routes};
 use serde_json::Value;
 
 use super::doctor::Doctor;
+use super::stream_filter::passes_inserts;
 use crate::deployment::system::Function;
 
 impl Doctor<'_> {
@@ -194,6 +195,16 @@ impl Doctor<'_> {
                     "it also runs for rows that were deleted after their publication",
                     "each event is paid for twice",
                     r#"add the filter {"eventName":["INSERT"]}"#,
+                );
+            }
+            // A function without routes is no relay. It can archive deleted rows, for example.
+            if relay.setting("ROUTES").is_some() && !passes_inserts(&mapping.filter_patterns) {
+                self.report(
+                    "stream-filter-pattern",
+                    name,
+                    "the filter of its event source mapping lets no INSERT record through",
+                    "events wait 5 minutes for the sweeper",
+                    r#"use the pattern {"eventName":["INSERT"]}"#,
                 );
             }
         }

@@ -32,8 +32,8 @@ fn sources(statement: &Value) -> Vec<&str> {
     keys.filter(|(key, _)| key.eq_ignore_ascii_case("aws:SourceArn")).flat_map(|(_, arns)| texts(arns)).collect()
 }
 
-/// Returns a value of a policy as a list, which it need not be.
-fn list(value: &Value) -> &[Value] {
+/// Returns a value of a policy or a pattern as a list, which it need not be.
+pub(super) fn list(value: &Value) -> &[Value] {
     match value {
         Value::Array(values) => values,
         Value::Null => &[],

@@ -154,6 +154,7 @@ impl Changed<'_> {
             starts_at_latest: self.get::<String>("relay.starting_position") == "LATEST",
             gives_up: self.get("relay.gives_up"),
             has_filter: self.get("relay.filter"),
+            filter_patterns: self.get::<Vec<Value>>("relay.patterns").iter().map(Value::to_string).collect(),
             parallelization: self.get("relay.parallelization"),
             ..self.mapping("relay", stream)
         };
