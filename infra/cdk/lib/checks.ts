@@ -30,10 +30,16 @@ export function resourceOf(table: dynamodb.ITable): dynamodb.CfnTable | dynamodb
 
 /** What a table needs besides the names of its keys. `ttl` is the attribute, or `false` if rows must stay. */
 interface TableNeeds {
-  readonly index?: 'by_owner' | 'pending';
+  readonly index?: keyof typeof INDEX_KEYS;
   readonly ttl?: string | false;
   readonly stream?: boolean;
 }
+
+/** The partition key and the sort key of each index, with their types. */
+const INDEX_KEYS = {
+  by_owner: 'the partition key owner (type S) and the sort key last_failed_at (type N)',
+  pending: 'the partition key pending (type S) and the sort key sk (type S)',
+};
 
 export const QUARANTINE: TableNeeds = { index: 'by_owner', ttl: false };
 
@@ -51,7 +57,16 @@ export function* tableProblems(table: dynamodb.ITable | undefined, needs: TableN
   if (needs.stream && !list(resource.streamSpecification).some((each) => `${each.streamViewType}`.startsWith('NEW_'))) {
     yield { error: `${name} has no stream with new images, which the relay reads; use StreamViewType.NEW_IMAGE` };
   }
-  if (needs.index && !list(resource.globalSecondaryIndexes).some((each) => each.indexName === needs.index)) {
+  const index = list(resource.globalSecondaryIndexes).find((each) => each.indexName === needs.index);
+  if (needs.index && index) {
+    const found = describeKeys(list(index.keySchema), list(resource.attributeDefinitions));
+    if (found && found !== INDEX_KEYS[needs.index]) {
+      const warning =
+        `the index ${needs.index} of ${name} has ${found}, so rows can be refused, missed or read out of order; create it with ` +
+        INDEX_KEYS[needs.index];
+      yield { id: 'indexKeys', warning };
+    }
+  } else if (needs.index) {
     const missing = `${name} has no index ${needs.index}, which docs/reference.md describes`;
     yield needs.index === 'pending'
       ? { error: `${missing}, so the sweeper fails` }
@@ -63,6 +78,16 @@ export function* tableProblems(table: dynamodb.ITable | undefined, needs: TableN
   } else if (needs.ttl && needs.ttl !== ttl && !Token.isUnresolved(needs.ttl)) {
     yield { id: 'missingTtl', warning: `${name} needs the TTL attribute ${needs.ttl}, or its rows are kept and paid for without end` };
   }
+}
+
+/** Returns `undefined` if only the deployment knows one of the keys. */
+function describeKeys(schema: Record<string, unknown>[], attributes: Record<string, unknown>[]): string | undefined {
+  const keys = schema.map(({ attributeName: name, keyType }) => {
+    const type = attributes.find((each) => each.attributeName === name)?.attributeType;
+    const isKnown = typeof name === 'string' && typeof type === 'string';
+    return isKnown && `the ${keyType === 'HASH' ? 'partition' : 'sort'} key ${name} (type ${type})`;
+  });
+  return keys.every(Boolean) ? keys.join(' and ') : undefined;
 }
 
 /** Finds settings that replace what the construct knows about the queue. */

@@ -23,7 +23,8 @@ function createTable(stack: Stack, system: System, Kind: TableKind, id: string):
   const stream = system[`${id}.stream`] ?? undefined;
   const table = new Kind(stack, id, { partitionKey, sortKey, stream, dynamoStream: stream, timeToLiveAttribute: system[`${id}.ttl`] });
   for (const indexName of system[`${id}.indexes`]) {
-    table.addGlobalSecondaryIndex({ indexName, partitionKey: { name: indexName, type: dynamodb.AttributeType.STRING } });
+    const [hash, range] = system[`${id}.index_keys`].map(([name, type]: string[]) => ({ name, type }));
+    table.addGlobalSecondaryIndex({ indexName, partitionKey: hash, sortKey: range });
   }
   return table;
 }
