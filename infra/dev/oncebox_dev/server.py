@@ -7,6 +7,7 @@ from typing import Any
 from hypercorn.config import Config
 from ministack.app import main
 from ministack.services import dynamodb, lambda_svc, sqs
+from ministack.services.cloudformation import provisioners
 
 from . import iam
 
@@ -35,6 +36,18 @@ def require_whole_keys() -> None:
     dynamodb._key_type_mismatch_reason = strict
 
 
+def read_concurrency_as_number() -> None:
+    """Converts a mapping's `MaximumConcurrency`. From a parameter, MiniStack would store it as text, and stop polling the queue."""
+    def converted(properties: dict[str, Any]) -> dict[str, Any]:
+        scaling = {name: int(value) for name, value in (properties.get("ScalingConfig") or {}).items()}
+        return properties | ({"ScalingConfig": scaling} if scaling else {})
+
+    handlers = provisioners._RESOURCE_HANDLERS["AWS::Lambda::EventSourceMapping"]
+    create, update = handlers["create"], handlers["update"]
+    handlers["create"] = lambda name, properties, stack: create(name, converted(properties), stack)
+    handlers["update"] = lambda name, old, new, stack: update(name, old, converted(new), stack)
+
+
 def log_crashes() -> None:
     """Logs why a function could not start, crashed or timed out, as Lambda does. MiniStack tells only the caller."""
     execute = lambda_svc._execute_function_provided_warm
@@ -58,6 +71,7 @@ if __name__ == "__main__":
     keep_connections_open()
     iam.install()
     require_whole_keys()
+    read_concurrency_as_number()
     log_crashes()
     if longest := os.environ.get("LONGEST_RETRY_DELAY"):
         limit_retry_delays(int(longest))

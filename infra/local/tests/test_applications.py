@@ -118,6 +118,12 @@ class Applications(unittest.TestCase):
         self.assertEqual([each["IndexName"] for each in outbox["GlobalSecondaryIndexes"]], ["pending"])
         self.assertIn(names.tables["pending-calls"], self.policies(names.functions["charge-order"]))
 
+    def test_a_parameter_limits_the_concurrency_of_a_consumer(self):
+        wide = self.apply(stack.deploy, "wide", TEMPLATE.replace("EventTypes: OrderPlaced", "MaximumConcurrency: 50"))
+        for names, limit in ((self.stages[0], 20), (wide, 50)):
+            [mapping] = self.aws["lambda"].list_event_source_mappings(FunctionName=names.functions["charge-order"])["EventSourceMappings"]
+            self.assertEqual(mapping["ScalingConfig"], {"MaximumConcurrency": limit})
+
     def test_a_function_with_a_log_group_gets_a_second_queue(self):
         application = re.search(r"(?s)  ChargeOrder:(.*?\n)\n", TEMPLATE)[1]
         names = self.apply(stack.deploy, "twice", with_resources(TEMPLATE, f"  Second:{application}        LogGroup: existing\n"))

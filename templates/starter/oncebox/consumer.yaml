@@ -23,6 +23,12 @@ Parameters:
     MinValue: 6
     # With more, the queue can delete a message before its last delivery.
     MaxValue: 1200
+  MaximumConcurrency:
+    Type: Number
+    Description: How many invocations run at the same time. Further messages wait in the queue.
+    Default: 20
+    MinValue: 2
+    MaxValue: 1000
   LogRetentionDays: { Type: Number, Default: 30 }
   LogGroup:
     Type: String
@@ -33,6 +39,8 @@ Parameters:
 Conditions:
   CreatesLogGroup: !Equals [!Ref LogGroup, create]
   HasFilter: !Not [!Equals [!Select [0, !Ref EventTypes], '']]
+  # The default is not passed on, because an emulator can take a parameter for text.
+  HasOwnConcurrency: !Not [!Equals [!Ref MaximumConcurrency, '20']]
   MakesCalls: !Not [!Equals [!Ref PendingCallsTable, '']]
 
 Resources:
@@ -72,7 +80,7 @@ Resources:
       # Without this, Lambda deletes the messages that the consumer reports as failed, and they are lost.
       FunctionResponseTypes: [ReportBatchItemFailures]
       # Without this, a full queue can use up the concurrency of all functions in the account.
-      ScalingConfig: { MaximumConcurrency: 20 }
+      ScalingConfig: { MaximumConcurrency: !If [HasOwnConcurrency, !Ref MaximumConcurrency, 20] }
   Logs:
     Type: AWS::Logs::LogGroup
     Condition: CreatesLogGroup
