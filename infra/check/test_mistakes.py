@@ -94,7 +94,7 @@ def consumers(system):
         "MAX_RECEIVE_COUNT": system["queue.max_receive_count"],
     }
     for name in ["Billing"] + ["Twin"] * system["consumer.twin"]:
-        yield name, function(settings | system["consumer.settings"], Timeout=system["consumer.timeout"])
+        yield name, function(settings | system["consumer.settings"], Timeout=system["consumer.timeout"], Role=arn("Role"))
         yield f"{name}Mapping", mapping(
             system,
             "consumer",
@@ -105,8 +105,12 @@ def consumers(system):
             ScalingConfig=only(system["consumer.limits_concurrency"], {"MaximumConcurrency": 20}),
         )
     rows = {"ForAllValues:StringLike": {"dynamodb:LeadingKeys": [system["consumer.allowed_rows"]]}}
-    allow = {"Effect": "Allow", "Action": "dynamodb:PutItem", "Resource": arn("inbox"), "Condition": rows}
-    yield "Policy", resource("IAM::Policy", PolicyDocument={"Statement": [allow]})
+    allowed = [arn(table) for table in system["consumer.allowed_tables"]]
+    allow = {"Effect": "Allow", "Action": "dynamodb:PutItem", "Resource": allowed, "Condition": rows}
+    receive = {"Effect": "Allow", "Action": "sqs:ReceiveMessage", "Resource": arn("Queue")}
+    role = "Role" if system["consumer.has_policy"] else "OtherRole"
+    yield from ((name, resource("IAM::Role")) for name in ("Role", "OtherRole"))
+    yield "Policy", resource("IAM::Policy", Roles=[ref(role)], PolicyDocument={"Statement": [allow, receive]})
 
 
 def publishers(system):
@@ -172,7 +176,8 @@ class Mistakes(unittest.TestCase):
                     self.assertIn(mistake["lint"], broken_rules(mistake["change"]))
 
     def test_an_inbox_in_a_table_of_the_user_needs_no_limit_on_keys(self):
-        self.assertEqual(broken_rules(CASES["correct"]["an inbox in the user's table"] | {"consumer.allowed_rows": "*"}), [])
+        unlimited = {"consumer.allowed_rows": "*", "consumer.allowed_tables": ["inbox"]}
+        self.assertNotIn("E9111", broken_rules(CASES["correct"]["an inbox in the user's table"] | unlimited))
 
     def test_every_rule_has_a_mistake(self):
         listed = {str(mistake["lint"]) for mistake in CASES["mistakes"].values()}

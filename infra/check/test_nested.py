@@ -1,6 +1,7 @@
 """The rules find mistakes in nested stacks, and between them and their parent."""
 
 import json
+import re
 import shutil
 import tempfile
 import unittest
@@ -39,6 +40,10 @@ class Nested(unittest.TestCase):
         for change, expected in (
             (("template.yaml", "Timeout: 5", "Timeout: 6"), ("E9105", "ChargeOrder")),
             (("template.yaml", " Name: charge-order", " Name: '*'"), ("E9111", "ChargeOrder")),
+            (("template.yaml", " Name: charge-order", " Name: charge"), ("E9125", "ChargeOrderFunction")),
+            (("template.yaml", "!Ref ChargeOrderFunctionRole", "!Ref PlaceOrderFunctionRole"), ("E9125", "ChargeOrder")),
+            (("template.yaml", "!Ref ChargeOrderFunctionRole", "!Ref ChargeOrderFunction"), ("E9125", "ChargeOrder")),
+            (("template.yaml", "!Ref ChargeOrderFunctionRole", "!GetAtt ChargeOrderFunctionRole.Arn"), ("E9125", "ChargeOrder")),
             (("template.yaml", "'Order#*'", "'*'"), ("E9111", "PlaceOrderFunction")),
             (("template.yaml", "NAMESPACE: !Ref AWS::StackName", "NAMESPACE: shop"), ("W9124", "ChargeOrder")),
             (("template.yaml", "oncebox/tables.yaml", "tables.yaml"), ("W9121", "Tables")),
@@ -47,6 +52,36 @@ class Nested(unittest.TestCase):
             (("oncebox/tables.yaml", "by_owner", "by_name"), ("E9113", "Tables")),
         ):
             self.assertEqual({each[:2] for each in check(self.starter(*change)) if each[0] != "I9120"}, {expected}, change)
+
+    def rules(self, *changes: tuple[str, str]) -> list[str]:
+        file = self.starter()
+        for right, wrong in changes:
+            self.assertIn(right, file.read_text())
+            file.write_text(file.read_text().replace(right, wrong))
+        return [rule for rule, _, _ in check(file) if rule != "I9120"]
+
+    def test_a_consumer_that_makes_calls_needs_the_table_and_time(self):
+        table = "!GetAtt Tables.Outputs.PendingCallsTable"
+        own = ("CONSUMER_NAME: charge-order,", f"CONSUMER_NAME: charge-order, PENDING_CALLS_TABLE: {table},")
+        common = ("MAX_RECEIVE_COUNT:", f"PENDING_CALLS_TABLE: {table}\n        MAX_RECEIVE_COUNT:")
+        allowed = ("EventTypes:", f"PendingCallsTable: {table}\n        EventTypes:")
+        time = [("Timeout: 5", "Timeout: 30"), ("EventTypes:", "VisibilityTimeout: 180\n        EventTypes:")]
+        self.assertEqual(self.rules(own, allowed, *time), [])
+        self.assertEqual(self.rules(own, *time), ["E9125"])
+        self.assertEqual(self.rules(own, allowed), ["W9126"])
+        self.assertEqual(self.rules(common, allowed), ["W9126"])
+        self.assertEqual(self.rules(common), [])
+
+    def test_permissions_that_the_template_does_not_show_are_not_missed(self):
+        name, role = (" Name: charge-order", " Name: charge"), "!Ref ChargeOrderFunctionRole"
+        [policies] = re.findall(r"Policies: \{.*", (STARTER / "template.yaml").read_text())
+        self.assertEqual(self.rules((role, "a-role-with-a-name")), [])
+        self.assertEqual(self.rules((policies, "Role: arn:aws:iam::123456789012:role/own"), (role, "own")), [])
+        self.assertEqual(self.rules(name, (policies, "Policies: [AmazonDynamoDBFullAccess]")), [])
+        roles = ("  AlarmTopic: { Type", "  Roles: { Type: Custom::Roles }\n  AlarmTopic: { Type")
+        self.assertEqual(self.rules(roles, (policies, "Role: !GetAtt Roles.Arn"), (role, "!GetAtt Roles.Name")), [])
+        usual = "Policies: [AWSLambdaVPCAccessExecutionRole, { DynamoDBCrudPolicy: { TableName: !Ref AccountsTable } }]"
+        self.assertEqual(self.rules(name, (policies, usual)), ["E9125"])
 
     def test_the_argument_of_the_parent_replaces_the_default(self):
         file = self.starter("template.yaml", " Name: charge-order\n", " Name: charge-order\n        VisibilityTimeout: 12\n")

@@ -38,6 +38,8 @@ const DEFAULT_RETENTION = 4 * DAY;
 const DEFAULT_VISIBILITY_TIMEOUT = 30;
 /** SQS delivers nothing from a queue with this many messages in flight, which include those that wait for a retry. */
 const MAX_IN_FLIGHT = 120_000;
+/** No call starts in the last 4 seconds of an invocation, and one that starts shortly before has little time. */
+const LEAST_CALL_TIMEOUT = 10;
 
 /** Settings of a {@link Consumer}. */
 export interface ConsumerProps {
@@ -233,7 +235,7 @@ export class Consumer extends Construct {
     });
     this.allowOwnRows(calls);
     this.createAlarms(props);
-    checkLater(this, () => this.problems(queue.maxReceiveCount, queue.retention));
+    checkLater(this, () => this.problems(queue.maxReceiveCount, queue.retention, timeout.toSeconds()));
   }
 
   /**
@@ -269,11 +271,15 @@ export class Consumer extends Construct {
     }
   }
 
-  private *problems(maxReceiveCount: number, retention: number): Iterable<Problem> {
+  private *problems(maxReceiveCount: number, retention: number, timeout: number): Iterable<Problem> {
     const settings = settingsOf(this.function);
     yield* tableProblems(this.inboxTable, { ttl: settings.INBOX_TTL_ATTRIBUTE || 'expires_at' });
     yield* tableProblems(this.quarantineTable, QUARANTINE);
     yield* tableProblems(this.pendingCalls, { ttl: false });
+    if (this.pendingCalls && timeout < LEAST_CALL_TIMEOUT && !Token.isUnresolved(timeout)) {
+      const short = `a timeout of ${timeout} seconds is too short for calls, which time out early or never start`;
+      yield { id: 'callTimeout', warning: `${short}; set functionOptions.timeout to at least ${LEAST_CALL_TIMEOUT} seconds` };
+    }
     if (this.inboxTable) yield* inboxWindowProblems(settings);
     if (this.queue instanceof sqs.Queue) {
       yield* queueSettingProblems(settings, { MAX_RECEIVE_COUNT: maxReceiveCount, QUEUE_RETENTION_DAYS: Math.ceil(retention / DAY) });

@@ -37,6 +37,13 @@ class Stack:
                 if name in self._nested:
                     yield from self._nested[name].resources()
 
+    def global_settings(self, function: str) -> Json:
+        """The environment variables that SAM's `Globals` give to this function and to all others of its template."""
+        stack, _, inner = function.partition("/")
+        if inner:
+            return self._nested[stack].global_settings(inner)
+        return as_dict(as_dict(as_dict(self._section("Globals").get("Function")).get("Environment")).get("Variables"))
+
     def _section(self, name: str) -> Json:
         return as_dict(self._template.get(name))
 

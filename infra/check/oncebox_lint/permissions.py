@@ -15,7 +15,7 @@ ITEM_ACTIONS = [f"dynamodb:{action}" for action in (*READS, "PutItem", "UpdateIt
 
 @rule("E9111", "A function must not change the rows of others")
 def own_rows(system: System) -> Problems:
-    shared, outboxes = system.tables(*SHARED_TABLES) - _business_tables(system), system.tables("OUTBOX_TABLE")
+    shared, outboxes = system.tables(*SHARED_TABLES) - business_tables(system), system.tables("OUTBOX_TABLE")
     used_text = json.dumps(system.resources)
     for name, resource in system.resources.items():
         if not str(resource.get("Type")).startswith(("AWS::IAM::", "AWS::Serverless::")):
@@ -39,7 +39,7 @@ def own_rows(system: System) -> Problems:
                 )
 
 
-def _business_tables(system: System) -> set[str]:
+def business_tables(system: System) -> set[str]:
     """The inboxes that also have items of the user, whose keys can be anything. Settings name their keys, or name them a second time."""
     found = set()
     for function, _ in system.functions():

@@ -11,6 +11,7 @@ from .values import Json, as_dict, as_list
 
 # Functions share these tables, so each partition key begins with the name of the function that owns the row.
 SHARED_TABLES = ("INBOX_TABLE", "QUARANTINE_TABLE", "PENDING_CALLS_TABLE")
+TABLES = ("AWS::DynamoDB::Table", "AWS::DynamoDB::GlobalTable", "AWS::Serverless::SimpleTable")
 
 
 class Mapping(NamedTuple):
@@ -29,6 +30,7 @@ class System:
         self.parameters = template.get("Parameters") or {}
         stack = Stack(template, file)
         self.resources, self.unreadable = dict(stack.resources()), stack.unreadable
+        self.global_settings = stack.global_settings
 
     def of(self, *types: str) -> Iterator[tuple[str, Json]]:
         """The names and properties of all resources of a type."""
@@ -45,7 +47,7 @@ class System:
         return self.name(reference if is_function else self.properties(reference).get("FunctionName", reference))
 
     def all_tables(self) -> Iterator[tuple[str, Json]]:
-        return self.of("AWS::DynamoDB::Table", "AWS::DynamoDB::GlobalTable", "AWS::Serverless::SimpleTable")
+        return self.of(*TABLES)
 
     def has_alarm(self, metric: str, of: Any) -> bool:
         """Whether an alarm watches a metric of a resource or a name, or of anything if `of` is `None`."""
@@ -91,8 +93,12 @@ class System:
             if outbox and "StartingPosition" in mapping.properties and len(tables) < 2:
                 yield mapping
 
+    def is_a(self, name: str, *types: str) -> bool:
+        """Whether the template has this resource, and its type ends with one of these texts."""
+        return str(self.resources.get(name, {}).get("Type")).endswith(types)
+
     def is_queue(self, reference: Any) -> bool:
-        return self.resources.get(self.name(reference), {}).get("Type") == "AWS::SQS::Queue"
+        return self.is_a(self.name(reference), "AWS::SQS::Queue")
 
     def settings(self, function: str) -> Json:
         """The environment variables of a function."""
