@@ -83,6 +83,24 @@ class Nested(unittest.TestCase):
         usual = "Policies: [AWSLambdaVPCAccessExecutionRole, { DynamoDBCrudPolicy: { TableName: !Ref AccountsTable } }]"
         self.assertEqual(self.rules(name, (policies, usual)), ["E9125"])
 
+    def test_a_parameter_counts_with_its_default_in_ref_and_sub(self):
+        parameters = ("\nParameters:\n", "\nParameters:\n  Stage: { Type: String, Default: dev }\n  Time: { Type: Number, Default: 6 }\n")
+        for changes, expected in (
+            ([("Timeout: 5", "Timeout: !Sub '${Time}'")], ["E9105"]),
+            ([(" Name: charge-order", " Name: !Ref Stage")], ["E9125"]),
+            ([(" Name: charge-order", " Name: !Sub '${Stage}-charge-order'")], ["E9125"]),
+            ([("NAME: charge-order", "NAME: !Ref Stage"), (" Name: charge-order", " Name: !Sub '${Stage}'")], []),
+            ([("NAMESPACE: !Ref AWS::StackName", "NAMESPACE: !Ref Stage"), ("Stack: !Ref AWS::StackName", "Stack: !Sub '${Stage}'")], []),
+        ):
+            self.assertEqual(self.rules(parameters, *changes), expected, changes)
+
+    def test_the_default_of_a_parameter_from_ssm_is_not_its_value(self):
+        parameter = "\nParameters:\n  Stored: { Type: 'AWS::SSM::Parameter::Value<String>', Default: /shop/name }\n"
+        self.assertEqual(self.rules(("\nParameters:\n", parameter), ("NAME: charge-order", "NAME: !Ref Stored")), [])
+
+    def test_a_role_can_be_limited_to_a_part_of_its_rows(self):
+        self.assertEqual(self.rules(("'Order#*'", "'Order#eu-*'")), [])
+
     def test_the_argument_of_the_parent_replaces_the_default(self):
         file = self.starter("template.yaml", " Name: charge-order\n", " Name: charge-order\n        VisibilityTimeout: 12\n")
         [(_, _, message)] = check(file)

@@ -237,6 +237,22 @@ class Rules(unittest.TestCase):
         self.properties("OrderProjectionSubscription")["RedrivePolicy"]["deadLetterTargetArn"] = dead
         self.assertIn("a FIFO subscription needs a FIFO dead-letter queue", check(self.template)[0])
 
+    def test_false_as_a_text_or_a_default_is_not_fifo(self):
+        self.template["Parameters"]["Fifo"] = {"Type": "String", "Default": "false"}
+        for value in ("false", {"Ref": "Fifo"}, {"Fn::If": ["KeepsRows", True, False]}):
+            self.properties("OrdersTopic")["FifoTopic"] = self.properties("BillingQueue")["FifoQueue"] = value
+            self.assertEqual(check(self.template), [], value)
+
+    def test_settings_from_parameters_and_mappings(self):
+        self.template["Parameters"] |= {"Missing": {"Default": "breaching"}, "View": {"Default": "KEYS_ONLY"}}
+        for each in self.template["Resources"].values():
+            if each.get("Properties", {}).get("MetricName") == "BacklogAge":
+                each["Properties"]["TreatMissingData"] = {"Ref": "Missing"}
+        self.event("OutboxRelayFunction", "Rows")["StartingPosition"] = {"Fn::FindInMap": ["Stages", "dev", "Position"]}
+        self.assertEqual(check(self.template), [])
+        self.properties("OutboxTable")["StreamSpecification"]["StreamViewType"] = {"Ref": "View"}
+        self.one("KEYS_ONLY")
+
     def test_a_fifo_topic_without_the_suffix(self):
         for name in (None, "orders", {"Fn::Sub": "${AWS::StackName}-orders"}):
             self.read("fifo.yaml")

@@ -53,7 +53,7 @@ def stream(system: System) -> Problems:
     for name, properties in system.all_tables():
         if name in system.tables("OUTBOX_TABLE") and "StreamSpecification" not in properties:
             yield (name, "Properties"), "this outbox has no stream, so its events wait for the sweeper; set StreamViewType to NEW_IMAGE"
-        view = (properties.get("StreamSpecification") or {}).get("StreamViewType", "NEW_IMAGE")
+        view = system.value((properties.get("StreamSpecification") or {}).get("StreamViewType", "NEW_IMAGE"))
         if name in system.tables("OUTBOX_TABLE") and view in ("KEYS_ONLY", "OLD_IMAGE"):
             yield (name, "Properties", "StreamSpecification", "StreamViewType"), (
                 f"a stream with StreamViewType {view} lacks the row, so the relay has nothing to publish"

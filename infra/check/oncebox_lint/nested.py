@@ -82,7 +82,7 @@ class Stack:
             case {"Fn::Sub": [str(text), dict(variables)]}:
                 return self._substitute(text, variables)
             case {"Fn::Join": [str(separator), parts]} if self._parent and isinstance(known := self._resolve(parts), list):
-                return _from_text(separator.join(map(as_text, known)))
+                return from_text(separator.join(map(as_text, known)))
             case {"Fn::If": [name, yes, no]} if (is_true := self._decide({"Condition": name})) is not None:
                 return self._resolve(yes if is_true else no)
             case dict():
@@ -112,7 +112,7 @@ class Stack:
         return value
 
     def _substitute(self, text: str, variables: Json) -> Any:
-        return _from_text(VARIABLE.sub(lambda found: as_text(self._resolve(variables.get(found[1], {"Ref": found[1]}))), text))
+        return from_text(VARIABLE.sub(lambda found: as_text(self._resolve(variables.get(found[1], {"Ref": found[1]}))), text))
 
     def _decide(self, condition: Any) -> Any:
         """Returns whether a condition holds, or `None` if that is unknown."""
@@ -141,9 +141,9 @@ def as_text(value: Any) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def _from_text(text: str) -> Any:
+def from_text(text: str) -> Any:
     return {"Fn::Sub": text} if VARIABLE.search(text) else text
 
 
 def _split(value: Any) -> list[Any]:
-    return [_from_text(part.strip()) for part in as_text(value).split(",")]
+    return [from_text(part.strip()) for part in as_text(value).split(",")]

@@ -51,4 +51,4 @@ def business_tables(system: System) -> set[str]:
 
 def _is_prefix(key: Any) -> bool:
     text = key.get("Fn::Sub") if isinstance(key, dict) else key
-    return not isinstance(text, str) or bool(re.fullmatch(r"[^#*?]+#\*", text))
+    return not isinstance(text, str) or bool(re.fullmatch(r"[^#*?]+#.*", text))

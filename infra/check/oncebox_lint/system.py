@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from .nested import Stack
+from .nested import VARIABLE, Stack, as_text, from_text
 from .values import Json, as_dict, as_list
 
 # Functions share these tables, so each partition key begins with the name of the function that owns the row.
@@ -105,14 +105,18 @@ class System:
         return (self.properties({"Ref": function}).get("Environment") or {}).get("Variables") or {}
 
     def value(self, value: Any) -> Any:
-        """The default of a parameter, or the value itself."""
-        parameter = self.parameters.get(value.get("Ref")) if isinstance(value, dict) else None
-        return parameter.get("Default", value) if parameter else value
+        """The value with the defaults of its parameters. The default of a parameter from SSM is only the place of its value."""
+        match value:
+            case {"Ref": str(name)} if "SSM::Parameter::Value" not in str(as_dict(self.parameters.get(name)).get("Type")):
+                return as_dict(self.parameters.get(name)).get("Default", value)
+            case {"Fn::Sub": str(text)}:
+                return from_text(VARIABLE.sub(lambda found: as_text(self.value({"Ref": found[1]})), text))
+        return value
 
     def lacks(self, value: Any, text: str) -> bool:
-        """Whether the value has no such text. `!If` has it if one of its branches does."""
+        """Whether the value has no such text. `!If` has it if one of its branches does, and so has what only the deployment knows."""
         known = json.dumps(self.value(value))
-        return text not in known and '"Ref"' not in known
+        return text not in known and not re.search(r'"(Ref|Fn::FindInMap|Fn::ImportValue)"', known)
 
     def number(self, value: Any, default: float | None = None) -> float | None:
         """The value, or `None` if only the deployment knows it."""

@@ -22,14 +22,14 @@ def subscriptions(system: System) -> Problems:
                         "without a DeadLetterConfig, EventBridge drops what it cannot deliver within a day"
                     )
     for name, properties in system.of("AWS::SNS::Subscription"):
-        topic, queue = (system.properties(properties.get(each)) for each in ("TopicArn", "Endpoint"))
+        topic, queue = properties.get("TopicArn"), properties.get("Endpoint")
         dead = system.dead_letters(properties)
-        deliveries.append((name, "sns.amazonaws.com", properties.get("Endpoint"), dead))
-        if queue.get("FifoQueue") and topic and not topic.get("FifoTopic"):
+        deliveries.append((name, "sns.amazonaws.com", queue, dead))
+        if (_kind(system, topic), _kind(system, queue)) == ("standard", "FIFO"):
             yield (name, "Properties", "Endpoint"), "a standard topic cannot feed a FIFO queue"
         elif properties.get("Protocol") == "sqs" and "RedrivePolicy" not in properties:
             yield (name, "Properties"), "without a RedrivePolicy, SNS drops what it cannot deliver"
-        elif queue and system.properties(dead) and bool(queue.get("FifoQueue")) != bool(system.properties(dead).get("FifoQueue")):
+        elif {_kind(system, queue), _kind(system, dead)} == {"standard", "FIFO"}:
             yield (name, "Properties", "RedrivePolicy"), (
                 "a FIFO subscription needs a FIFO dead-letter queue, and a standard subscription a standard one"
             )
@@ -46,12 +46,19 @@ def subscriptions(system: System) -> Problems:
                 )
     for name, properties in system.of("AWS::SNS::Topic"):
         text = json.dumps(system.value(properties.get("TopicName")))
-        if properties.get("FifoTopic") and ".fifo" not in text:
+        if system.is_on(properties.get("FifoTopic")) and ".fifo" not in text:
             yield (name, "Properties", "TopicName"), "a FIFO topic needs a TopicName that ends in .fifo"
         if any(as_dict(each).get("Protocol") == "sqs" for each in as_list(properties.get("Subscription"))):
             yield (name, "Properties", "Subscription"), (
                 "a subscription in a topic has no RedrivePolicy, so SNS drops what it cannot deliver; use AWS::SNS::Subscription"
             )
+
+
+def _kind(system: System, reference: Any) -> str | None:
+    """Whether a topic or queue is FIFO or standard, or `None` if only the deployment knows."""
+    properties = system.properties(reference)
+    is_fifo = system.value(properties.get("FifoTopic", properties.get("FifoQueue", False)))
+    return {"true": "FIFO", "false": "standard"}.get(str(is_fifo).lower()) if properties else None
 
 
 def _may_send(system: System, queue: Any, service: str) -> bool:
