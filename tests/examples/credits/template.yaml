@@ -27,12 +27,19 @@ Resources:
         - Statement:
             - Effect: Allow
               Action: [dynamodb:GetItem, dynamodb:PutItem, dynamodb:UpdateItem]
-              Resource: [!GetAtt AppTable.Arn, !GetAtt QuarantineTable.Arn]
+              Resource: !GetAtt AppTable.Arn
+            - Effect: Allow
+              Action: [dynamodb:GetItem, dynamodb:PutItem, dynamodb:UpdateItem]
+              Resource: !GetAtt QuarantineTable.Arn
+              Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['credits#*'] } }
             - { Effect: Allow, Action: [sqs:ChangeMessageVisibility], Resource: !GetAtt CreditsQueue.Arn }
       Events:
         Messages:
           Type: SQS
-          Properties: { Queue: !GetAtt CreditsQueue.Arn, FunctionResponseTypes: [ReportBatchItemFailures] }
+          Properties:
+            Queue: !GetAtt CreditsQueue.Arn
+            FunctionResponseTypes: [ReportBatchItemFailures]
+            ScalingConfig: { MaximumConcurrency: 20 }
 
   CreditsQueue:
     Type: AWS::SQS::Queue
