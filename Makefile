@@ -6,6 +6,9 @@
 FEATURES := --features fault-injection
 VENV := python3 infra/local/bootstrap.py
 NEXTEST_VERSION := 0.9.143
+BUILD := cargo build --workspace --all-targets $(FEATURES)
+# Cargo's list of what it has built, for the checks that call the compiler themselves.
+BUILT := target/compat/built.json
 CDK_TEMPLATE := infra/cdk/cdk.out/oncebox.template.json
 NEXTEST := $(shell command -v cargo-nextest || echo .local/bin/cargo-nextest)
 
@@ -19,7 +22,12 @@ demo-stop: ## stop what KEEP=1 left running
 	@python3 infra/local/demo.py --stop
 
 build: ## build the functions and all tests, with fault points
-	cargo build --workspace --all-targets $(FEATURES)
+	$(BUILD)
+
+.PHONY: $(BUILT)
+$(BUILT):
+	@mkdir -p $(@D)
+	$(BUILD) --message-format json-render-diagnostics > $@
 
 build-release: ## build the packages to deploy, for arm64 or with ARCH=--x86-64
 	$(VENV) zig
@@ -49,11 +57,18 @@ test-scripts:
 	cd infra/dev && ../../.local/emulator/bin/python -m unittest
 	cd infra/local && ../../.local/emulator/bin/python -m tests.permissions_test
 
-lint: lint-scripts ## check the format, and run clippy and the other linters
+lint: lint-scripts lint-rust ## check the format, and run clippy and the other linters
+
+# Clippy runs as the compiler of our packages, because `cargo clippy` would check the whole AWS SDK again.
+.PHONY: lint-rust
+lint-rust: export RUSTC_WORKSPACE_WRAPPER := clippy-driver
+lint-rust: export CLIPPY_ARGS := -Dwarnings
+lint-rust:
 	cargo fmt --all --check
 	rustfmt --edition 2024 --check tests/compat/*/*.rs
-	cargo clippy --workspace --all-targets $(FEATURES) -- -D warnings
-	cargo clippy --workspace --bins -- -D warnings
+	@# Not a prerequisite, which another target could have built without clippy.
+	$(MAKE) $(BUILT)
+	python3 infra/lint/rust_check.py clippy
 
 .PHONY: lint-scripts
 lint-scripts: infra/lint/node_modules/.package-lock.json ## run ruff and mypy on Python, and oxlint on TypeScript and JavaScript
@@ -70,15 +85,13 @@ fmt: ## format the Rust sources
 	cargo fmt --all
 	rustfmt --edition 2024 tests/compat/*/*.rs
 
-doc: ## build the API documentation, and compare the public API with its committed list
-	RUSTDOCFLAGS=-Dwarnings cargo doc --workspace --no-deps
+doc: $(BUILT) ## build the API documentation, and compare the public API with its committed list
+	python3 infra/lint/rust_check.py doc
 	python3 shared/public_api.py
 
 .PHONY: compat
-compat: ## check that the programs and the data of earlier releases still work: ONLY=api|features|first|programs|stored|turns
+compat: $(BUILT) ## check that the programs and the data of earlier releases still work: ONLY=api|features|first|programs|stored|turns
 	$(VENV) emulator
-	@mkdir -p target/compat
-	cargo build --workspace --all-targets $(FEATURES) --message-format json-render-diagnostics > target/compat/built.json
 	cd tests/compat && ../../.local/emulator/bin/python -m unittest --verbose $(ONLY:%=test_%)
 
 .PHONY: examples

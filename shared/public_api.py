@@ -1,6 +1,6 @@
 """Compares the public API of the published crates with their committed lists, `public-api.txt`.
 
-It reads the HTML of `cargo doc`, because stable Rust has no other list. `make doc` runs it, and `--write` accepts the changes.
+It reads the HTML of rustdoc, because stable Rust has no other list. `make doc` runs it, and `--write` accepts the changes.
 """
 
 import difflib

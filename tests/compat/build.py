@@ -1,4 +1,4 @@
-"""Compiles packages of earlier releases with rustc, against the dependencies that `make build` has compiled.
+"""Compiles packages, such as those of earlier releases, with rustc, against the dependencies that `make build` has compiled.
 
 Cargo would choose other features for the dependencies of each package, and compile the AWS SDK again each time. A package gets only the
 crates and the `cfg`s that its manifest names. Other crates keep the features that the whole workspace enables.
@@ -53,7 +53,7 @@ def sources(commit: str) -> Path:
 
 @functools.cache
 def today() -> Crates:
-    """Returns today's libraries and their direct dependencies, from the messages of Cargo that `make compat` has saved."""
+    """Returns today's libraries and their direct dependencies, from the messages of Cargo that `make` has saved."""
     metadata = json.loads(run("cargo", "metadata", "--format-version=1", "--all-features", "--filter-platform=host-tuple"))
     members = metadata["workspace_members"]
     direct = {each for node in metadata["resolve"]["nodes"] if node["id"] in members for each in node["dependencies"]}
@@ -109,20 +109,20 @@ class Package:
         variables = {"CARGO_MANIFEST_DIR": str(self.folder), "CARGO_TARGET_TMPDIR": str(OUT), "CARGO_PKG_VERSION": "0.1.0"}
         return compile_file(source, output, {name: crates[name] for name in used}, *flags, tool=tool, **variables)
 
-    def library(self, out: Path, crates: Crates, *flags: str, link: bool = True) -> Crates:
+    def library(self, out: Path, crates: Crates, *flags: str, link: bool = True, tool: str = "rustc") -> Crates:
         """Compiles the package's library, if it has one, and returns `crates` with it. Without `link`, it is only checked."""
         if not self.root.exists():
             return crates
         name = self.name.replace("-", "_")
         output, emit = (out / f"lib{name}.rlib", "link") if link else (out / f"lib{name}.rmeta", "metadata")
         flags += (f"--crate-name={name}", "--crate-type=lib", f"--emit={emit}", f"-Cmetadata={out.name}")
-        return crates | {self.name: self.compile(self.root, output, crates, *flags)}
+        return crates | {self.name: self.compile(self.root, output, crates, *flags, tool=tool)}
 
-    def check(self, out: Path, crates: Crates) -> Crates:
+    def check(self, out: Path, crates: Crates, *flags: str, tool: str = "rustc") -> Crates:
         """Checks the library and the programs, as `cargo check` does."""
-        crates = self.library(out, crates, link=False)
+        crates = self.library(out, crates, *flags, link=False, tool=tool)
         for main in [*self.folder.glob("src/main.rs"), *self.folder.glob("src/bin/*.rs")]:
-            self.compile(main, out / self.name / f"{main.stem}.rmeta", crates, "--emit=metadata")
+            self.compile(main, out / self.name / f"{main.stem}.rmeta", crates, *flags, "--emit=metadata", tool=tool)
         return crates
 
 
