@@ -6,6 +6,7 @@ use oncebox::effect::Effects;
 use oncebox::event::{Envelope, Message};
 use oncebox::quarantine::Reason;
 use oncebox_testing::{Scenario, SqsMessage};
+use oncebox_tests::Capture;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -60,6 +61,17 @@ fn an_extension_can_be_a_boolean() {
     })
     .when(message(&json!({"id": 1, "live": true})))
     .then_applied();
+}
+
+#[test]
+fn an_extension_that_emitted_events_would_lack_is_logged_at_the_start() {
+    let (log, _guard) = Capture::start("info");
+    let decoder = sales().extension("tenantId", "/a").extension("correlationid", "/b").extension("plan", "/c");
+    checking(decoder, |event: Message<Value>| assert_eq!(event.extension("tenantId"), Some("acme")))
+        .when(message(&json!({"id": 1, "a": "acme"})))
+        .then_applied();
+    let is_logged = |name| log.text().contains(&format!(r#""extension":"{name}""#));
+    assert_eq!(["tenantId", "correlationid", "plan"].map(is_logged), [true, true, false]);
 }
 
 #[test]

@@ -464,6 +464,9 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         if self.needs_on_unhandled && self.inner.processor.unhandled.advance.is_none() {
             return Err(BuildError::NoOnUnhandled(consumer));
         }
+        if self.inner.processor.committer.outbox.is_some() {
+            self.inner.processor.decoders.warn_of_uninherited_extensions();
+        }
         self.inner.processor.open_tables();
         Ok(Consumer { inner: Arc::new(self.inner), queue: self.queue })
     }

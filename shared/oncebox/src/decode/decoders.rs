@@ -121,6 +121,17 @@ impl Decoders {
         self.0.iter().filter_map(Decoder::as_json).find_map(Json::problem)
     }
 
+    /// Logs the extensions that emitted events lack. Renaming them would publish values that a user may have kept local.
+    pub(crate) fn warn_of_uninherited_extensions(&self) {
+        for extension in self.0.iter().filter_map(Decoder::as_json).flat_map(Json::uninherited_extensions) {
+            tracing::warn!(
+                extension,
+                "emitted events do not inherit this extension of a decoder; if they should, use only lower-case letters \
+                 and digits, such as \"tenantid\", and no name that CloudEvents or oncebox define"
+            );
+        }
+    }
+
     /// Returns the events of a message, whose `attributes` are the JSON that Lambda delivers.
     pub(crate) fn decode(&self, body: &str, attributes: &str, has_handler: HasHandler<'_>) -> Events {
         let message = || RawMessage::new(body, parse_attributes(attributes));

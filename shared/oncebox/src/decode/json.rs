@@ -8,6 +8,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use super::field::{Field, attribute, constant, pointer};
 use super::message::RawMessage;
 use crate::event::body::event_bus_detail;
+use crate::event::extensions::is_valid_name;
 use crate::event::{Envelope, lenient};
 
 /// A decoder for JSON, which [`json()`] and [`event_bridge`] create.
@@ -136,6 +137,11 @@ impl Json {
 
     pub(super) fn has_conditions(&self) -> bool {
         !self.conditions.is_empty()
+    }
+
+    /// Returns the extensions whose names CloudEvents does not allow.
+    pub(super) fn uninherited_extensions(&self) -> impl Iterator<Item = &str> {
+        self.extensions.iter().map(|(name, _)| name.as_str()).filter(|name| !is_valid_name(name))
     }
 
     /// Returns why the decoder could not work.

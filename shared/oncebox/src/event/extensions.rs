@@ -145,7 +145,7 @@ impl Extensions {
     }
 }
 
-fn is_valid_name(name: &str) -> bool {
+pub(crate) fn is_valid_name(name: &str) -> bool {
     let has_valid_characters = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
     has_valid_characters && (1..=MAX_NAME).contains(&name.len()) && !RESERVED.contains(&name)
 }
