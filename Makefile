@@ -1,5 +1,8 @@
 # `make help` lists the targets. They install pinned tools under .local/ and change nothing outside the checkout.
 
+# Without their bytecode, every start of the emulator, of sam and of cfn-lint would compile their packages again.
+unexport PYTHONDONTWRITEBYTECODE
+
 .DEFAULT_GOAL := help
 .PHONY: help build build-release demo demo-stop test lint fmt doc validate clean-local
 
