@@ -120,8 +120,12 @@ class Applications(unittest.TestCase):
 
     def test_a_parameter_limits_the_concurrency_of_a_consumer(self):
         wide = self.apply(stack.deploy, "wide", TEMPLATE.replace("EventTypes: OrderPlaced", "MaximumConcurrency: 50"))
+        # boto3 would convert a text, which the emulator's poller and the clients for Rust do not.
+        responses, client = [], clients(self.aws["lambda"].meta.endpoint_url)["lambda"]
+        client.meta.events.register("after-call", lambda http_response, **_: responses.append(json.loads(http_response.text)))
         for names, limit in ((self.stages[0], 20), (wide, 50)):
-            [mapping] = self.aws["lambda"].list_event_source_mappings(FunctionName=names.functions["charge-order"])["EventSourceMappings"]
+            client.list_event_source_mappings(FunctionName=names.functions["charge-order"])
+            [mapping] = responses.pop()["EventSourceMappings"]
             self.assertEqual(mapping["ScalingConfig"], {"MaximumConcurrency": limit})
 
     def test_a_function_with_a_log_group_gets_a_second_queue(self):
