@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::policy::list;
 
-/// Stands for a field that every record has, with any value.
+/// Marks a field that every record has, with any value.
 const ANY: Value = Value::Bool(true);
 
 /// Returns whether one of the patterns can match the record of a new row, or there is no pattern.
