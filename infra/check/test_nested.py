@@ -60,6 +60,23 @@ class Nested(unittest.TestCase):
             file.write_text(file.read_text().replace(right, wrong))
         return [rule for rule, _, _ in check(file) if rule != "I9120"]
 
+    def test_a_wrong_name_of_a_parameter_or_an_output_is_found(self):
+        for right, wrong, expected in (
+            ("Tables.Outputs.Arns", "Tables.Outputs.Arn", "tables.yaml has no output Arn; use one of InboxTable,"),
+            ("!GetAtt Outbox.Outputs.Routes", "{ 'Fn::GetAtt': [Outbox, Outputs.Route] }", "has no output Route;"),
+            ("!GetAtt Outbox.Outputs.Routes", "!Sub '${Outbox.Outputs.routes}'", "has no output routes;"),
+            ("!GetAtt Outbox.Outputs.Routes", "!Sub ['${all}', { all: !GetAtt Outbox.Outputs.All }]", "has no output All;"),
+            ("{ Value: !Ref AlarmTopic,", "{ Value: !GetAtt ChargeOrder.Outputs.Queue,", "has no output Queue;"),
+            ("EventTypes:", "EventType:", "consumer.yaml has no parameter EventType; use one of Name, EventTypes,"),
+            ("        Topic: !GetAtt Outbox.Outputs.Topic\n", "", "consumer.yaml needs the parameter Topic;"),
+        ):
+            [message] = [message for rule, _, message in check(self.starter("template.yaml", right, wrong)) if rule == "E9127"]
+            self.assertIn(expected, message)
+
+    def test_names_that_a_macro_adds_are_not_missed(self):
+        included = "        Fn::Transform: { Name: AWS::Include, Parameters: { Location: common.yaml } }\n"
+        self.assertEqual(self.rules(("        Topic: !GetAtt Outbox.Outputs.Topic\n", included)), [])
+
     def test_a_consumer_that_makes_calls_needs_the_table_and_time(self):
         table = "!GetAtt Tables.Outputs.PendingCallsTable"
         own = ("CONSUMER_NAME: charge-order,", f"CONSUMER_NAME: charge-order, PENDING_CALLS_TABLE: {table},")

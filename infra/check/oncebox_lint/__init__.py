@@ -10,6 +10,6 @@ from .mappings import concurrency, disabled, fifo_order, partial_failures, strea
 from .permissions import own_rows
 from .publishers import publisher_settings, sweeper
 from .queues import inbox_window, queue_limits, visibility
-from .stacks import nested_templates
+from .stacks import nested_names, nested_templates
 from .tables import consumer_tables, expiry, table_format, table_keys, table_ttl
 from .topics import shared_dead_letters, subscriptions
