@@ -39,7 +39,7 @@ class Nested(unittest.TestCase):
     def test_a_mistake_is_shown_at_its_application(self):
         for change, expected in (
             (("template.yaml", "Timeout: 5", "Timeout: 6"), ("E9105", "ChargeOrder")),
-            (("template.yaml", " Name: charge-order", " Name: '*'"), ("E9111", "ChargeOrder")),
+            (("oncebox/consumer.yaml", "${Name}#*", "*"), ("E9111", "ChargeOrder")),
             (("template.yaml", " Name: charge-order", " Name: charge"), ("E9125", "ChargeOrderFunction")),
             (("template.yaml", "!Ref ChargeOrderFunctionRole", "!Ref PlaceOrderFunctionRole"), ("E9125", "ChargeOrder")),
             (("template.yaml", "!Ref ChargeOrderFunctionRole", "!Ref ChargeOrderFunction"), ("E9125", "ChargeOrder")),
@@ -88,13 +88,25 @@ class Nested(unittest.TestCase):
         self.assertEqual(self.rules(own, allowed), ["W9126"])
         self.assertEqual(self.rules(common, allowed), ["W9126"])
         self.assertEqual(self.rules(common), [])
+        self.assertEqual(self.rules(allowed, *time), ["E9125"])
+
+    def test_a_copied_consumer_that_still_names_the_first_function_is_found(self):
+        [first] = re.findall(r"  ChargeOrder:\n.*?\n\n", (STARTER / "template.yaml").read_text(), re.DOTALL)
+        second_queue = first.replace("ChargeOrder:", "ShipOrder:")
+        self.assertEqual(self.rules((first, first + second_queue)), [])
+        [(rule, resource, message)] = [
+            each for each in check(self.starter("template.yaml", first, first + second_queue.replace("charge-order", "ship-order")))
+            if each[0] != "I9120"
+        ]
+        self.assertEqual((rule, resource), ("E9125", "ShipOrder"))
+        self.assertIn("ChargeOrderFunction reads it", message)
 
     def test_permissions_that_the_template_does_not_show_are_not_missed(self):
         name, role = (" Name: charge-order", " Name: charge"), "!Ref ChargeOrderFunctionRole"
         [policies] = re.findall(r"Policies: \{.*", (STARTER / "template.yaml").read_text())
         self.assertEqual(self.rules((role, "a-role-with-a-name")), [])
         self.assertEqual(self.rules((policies, "Role: arn:aws:iam::123456789012:role/own"), (role, "own")), [])
-        self.assertEqual(self.rules(name, (policies, "Policies: [AmazonDynamoDBFullAccess]")), [])
+        self.assertEqual(self.rules((role, "!Ref PlaceOrderFunctionRole"), (policies, "Policies: [AmazonSQSFullAccess]")), [])
         roles = ("  AlarmTopic: { Type", "  Roles: { Type: Custom::Roles }\n  AlarmTopic: { Type")
         self.assertEqual(self.rules(roles, (policies, "Role: !GetAtt Roles.Arn"), (role, "!GetAtt Roles.Name")), [])
         usual = "Policies: [AWSLambdaVPCAccessExecutionRole, { DynamoDBCrudPolicy: { TableName: !Ref AccountsTable } }]"

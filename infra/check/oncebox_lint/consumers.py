@@ -8,7 +8,7 @@ from .policies import includes, statements
 from .queues import DEFAULT_TIMEOUT
 from .roles import POLICIES, attached_to, covers, grants, may_be_role, role_of
 from .rule import Problems, rule
-from .system import SHARED_TABLES, TABLES, System
+from .system import SHARED_TABLES, TABLES, Mapping, System
 from .values import Json, alternatives, as_dict
 
 # No call starts in the last 4 seconds of an invocation, and one that starts shortly before has little time.
@@ -19,15 +19,8 @@ RECEIVE = "sqs:ReceiveMessage"
 @rule("E9125", "A consumer must have the permissions for its queue and its rows")
 def consumer_permissions(system: System) -> Problems:
     """Another stack can add permissions, so this needs a policy in the template that is meant for the consumer."""
-    for (path, _, function, _), queue, _ in system.queues():
-        if (allowed := grants(system, function)) is None:
-            continue
-        # SAM allows the function to read the queue of its own event.
-        if "Events" not in path and (problems := list(_other_role(system, function, queue, allowed))):
-            yield from problems
-        else:
-            yield from _other_name(system, function, allowed)
-            yield from _missing_table(system, function, allowed)
+    for mapping, queue, _ in system.queues():
+        yield from list(_role_problems(system, mapping, queue)) or _other_arguments(system, mapping)
 
 
 @rule("W9126", "A consumer that makes calls must have the time for them")
@@ -39,6 +32,36 @@ def call_timeout(system: System) -> Problems:
                 f"this consumer has a PENDING_CALLS_TABLE and a Timeout of {timeout:g} s, so its calls time out early or never start; "
                 f"it needs at least {LEAST_CALL_TIMEOUT} s. Set Timeout to 30, and the VisibilityTimeout of its queue to 180"
             )
+
+
+def _role_problems(system: System, mapping: Mapping, queue: str) -> Problems:
+    if (allowed := grants(system, mapping.function)) is None:
+        return
+    # SAM allows the function to read the queue of its own event.
+    if "Events" not in mapping.path and (problems := list(_other_role(system, mapping.function, queue, allowed))):
+        yield from problems
+    else:
+        yield from _other_name(system, mapping.function, allowed)
+        yield from _missing_table(system, mapping.function, allowed)
+
+
+def _other_arguments(system: System, mapping: Mapping) -> Problems:
+    """Compares the parameters of consumer.yaml with the function's settings, for mistakes that leave no permission missing."""
+    stack = mapping.path[0].rpartition("/")[0]
+    arguments, settings = as_dict(system.properties({"Ref": stack}).get("Parameters")), system.settings(mapping.function)
+    if not {"Name", "Function", "Role", "Tables"} <= arguments.keys() or not system.is_a(mapping.function, "::Function"):
+        return
+    stated, own = system.value(arguments["Name"]), system.value(settings.get("CONSUMER_NAME"))
+    if isinstance(stated, str) and isinstance(own, str) and stated != own:
+        yield (stack, "Properties", "Parameters", "Name"), (
+            f"this queue and its alarms are for {stated}, but {mapping.function} reads it, whose CONSUMER_NAME is {own}; set Function "
+            f"and Role to those of {stated}, or use one name"
+        )
+    if system.value(arguments.get("PendingCallsTable")) and not {"PENDING_CALLS_TABLE", "REMOTE_TABLE"} & settings.keys():
+        yield (stack, "Properties", "Parameters", "PendingCallsTable"), (
+            f"this parameter only allows the use of the table, and {mapping.function} does not know its name; set PENDING_CALLS_TABLE "
+            "in the function's environment too"
+        )
 
 
 def _other_role(system: System, function: str, queue: str, allowed: list[Json]) -> Problems:
