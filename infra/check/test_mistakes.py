@@ -114,7 +114,8 @@ def consumers(system):
 
 
 def publishers(system):
-    settings = {"OUTBOX_TABLE": ref("outbox"), "OUTBOX_KEEP_DAYS": "7", "ROUTES": {"Fn::Sub": '{"Order":["${Topic}"]}'}}
+    routes = {"Fn::Sub": '{"Order":["${Topic}"]}'}
+    settings = {"OUTBOX_TABLE": ref("outbox"), "OUTBOX_KEEP_DAYS": system["outbox.keep_days"], "ROUTES": routes}
     for name in ["Relay", "SecondRelay"][: system["relay.count"]]:
         yield name, function(settings)
         yield f"{name}Mapping", mapping(

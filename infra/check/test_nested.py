@@ -44,6 +44,7 @@ class Nested(unittest.TestCase):
             (("template.yaml", "!Ref ChargeOrderFunctionRole", "!Ref PlaceOrderFunctionRole"), ("E9125", "ChargeOrder")),
             (("template.yaml", "!Ref ChargeOrderFunctionRole", "!Ref ChargeOrderFunction"), ("E9125", "ChargeOrder")),
             (("template.yaml", "!Ref ChargeOrderFunctionRole", "!GetAtt ChargeOrderFunctionRole.Arn"), ("E9125", "ChargeOrder")),
+            (("template.yaml", "  QuarantineTable:", "  KeepDays: 30\n        QuarantineTable:"), ("W9128", "ChargeOrderFunction")),
             (("template.yaml", "'Order#*'", "'*'"), ("E9111", "PlaceOrderFunction")),
             (("template.yaml", "NAMESPACE: !Ref AWS::StackName", "NAMESPACE: shop"), ("W9124", "ChargeOrder")),
             (("template.yaml", "oncebox/tables.yaml", "tables.yaml"), ("W9121", "Tables")),

@@ -100,12 +100,27 @@ export function* queueSettingProblems(settings: Settings, actual: Record<string,
   }
 }
 
-/** The same sum as `oncebox::inbox::Retention`. A value that only the deployment knows is `NaN`, and passes. */
 export function* inboxWindowProblems(settings: Settings): Iterable<Problem> {
-  const days = (name: string, usual: number) => Number(settings[`${name}_DAYS`] || usual);
-  const parked = Math.max(days('DLQ_RETENTION', 14), days('QUARANTINE_WINDOW', 30));
-  const needed = days('REPLAY_WINDOW', 0) + days('SNS_RETRY', 23) + 2 * days('QUEUE_RETENTION', 14) + parked;
-  if (days('INBOX_WINDOW', 90) < needed) {
+  const [window, needed] = inboxDays(settings);
+  if (window < needed) {
     yield { error: `the inbox would forget events that can still be delivered; set INBOX_WINDOW_DAYS to at least ${needed}` };
   }
+}
+
+/** With `REPLAY_WINDOW_DAYS`, a consumer says which events it expects, and `inboxWindowProblems` checks that. */
+export function* replayWindowProblems(consumer: string, settings: Settings, keepDays: number): Iterable<Problem> {
+  const [window, needed] = inboxDays(settings);
+  if (!settings.REPLAY_WINDOW_DAYS && needed <= window && window < needed + keepDays) {
+    const warning =
+      `a replay can send events that are too old for the inbox of ${consumer}, and they are quarantined; in its environment, set ` +
+      `REPLAY_WINDOW_DAYS to ${keepDays} and INBOX_WINDOW_DAYS to at least ${needed + keepDays}`;
+    yield { id: 'replayWindow', warning };
+  }
+}
+
+/** The inbox window, and the same sum as `oncebox::inbox::Retention`. A value that only the deployment knows is `NaN`, and passes. */
+function inboxDays(settings: Settings): [number, number] {
+  const days = (name: string, usual: number) => Number(settings[`${name}_DAYS`] || usual);
+  const parked = Math.max(days('DLQ_RETENTION', 14), days('QUARANTINE_WINDOW', 30));
+  return [days('INBOX_WINDOW', 90), days('REPLAY_WINDOW', 0) + days('SNS_RETRY', 23) + 2 * days('QUEUE_RETENTION', 14) + parked];
 }

@@ -9,7 +9,7 @@ import type * as sns from 'aws-cdk-lib/aws-sns';
 import * as sqs from 'aws-cdk-lib/aws-sqs';
 import { Construct } from 'constructs';
 
-import { checkLater, type Problem, QUARANTINE, tableProblems } from './checks';
+import { checkLater, type Problem, QUARANTINE, replayWindowProblems, tableProblems } from './checks';
 import { Consumer } from './consumer';
 import {
   allow,
@@ -246,7 +246,13 @@ export class Outbox extends Construct {
     for (const name of ['OUTBOX_KEEP_DAYS', 'ROUTES'].filter((each) => resolved(relay[each]) !== resolved(sweeper[each]))) {
       yield { id: name, warning: `relay and sweeper have different ${name}, so they treat an event differently; use keepDays and routes` };
     }
-    const other = this.node.root.node.findAll().find((each) => each instanceof Outbox && each !== this && this.sharesEventsWith(each));
+    const all = this.node.root.node.findAll();
+    for (const each of all.filter((one) => one instanceof Consumer)) {
+      if (each.inboxTable && this.destinations().some((to) => each._sources.includes(to))) {
+        yield* replayWindowProblems(each.node.path, settingsOf(each.function), Number(relay.OUTBOX_KEEP_DAYS));
+      }
+    }
+    const other = all.find((each) => each instanceof Outbox && each !== this && this.sharesEventsWith(each));
     if (other) {
       const loss = 'and the first relay that publishes an event deletes its row; give each event one relay';
       yield { id: 'sharedEvents', warning: `${other.node.path} has the same table and routes for the same events, ${loss}` };

@@ -57,8 +57,8 @@ function build(stack: Stack, system: System, kind: TableKind): void {
   if (system['consumer.twin']) consumer('Twin', 'billing');
   if (system['dead_letters.shared']) consumer('Other', 'other');
   for (const id of ['Events', 'MoreEvents'].slice(0, system['relay.count'])) {
-    const routes = { Order: [topic] };
-    const { sweeper } = new Outbox(stack, id, { relay: code, sweeper: code, routes, keepDays: 7, table, quarantineTable });
+    const [routes, keepDays] = [{ Order: [topic] }, system['outbox.keep_days']];
+    const { sweeper } = new Outbox(stack, id, { relay: code, sweeper: code, routes, keepDays, table, quarantineTable });
     for (const [name, value] of Object.entries<string>(system['sweeper.settings'])) sweeper.addEnvironment(name, value);
   }
 }

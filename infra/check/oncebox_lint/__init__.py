@@ -9,7 +9,8 @@ from .consumers import call_timeout, consumer_permissions
 from .mappings import concurrency, disabled, fifo_order, partial_failures, stream, stream_filter, stream_order
 from .permissions import own_rows
 from .publishers import publisher_settings, sweeper
-from .queues import inbox_window, queue_limits, visibility
+from .queues import queue_limits, visibility
+from .retention import inbox_window, replay_window
 from .stacks import nested_names, nested_templates
 from .tables import consumer_tables, expiry, table_format, table_keys, table_ttl
 from .topics import shared_dead_letters, subscriptions

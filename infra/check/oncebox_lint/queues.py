@@ -1,14 +1,12 @@
 """Rules for the queues of consumers."""
 
-from functools import partial
-
 from .rule import Problems, rule
 from .system import System
 from .values import Json, as_dict
 
 DAY = 86_400
-# Defaults of the library.
-SNS_RETRY_DAYS, QUEUE_RETENTION_DAYS = 23, 14
+# The default of the library.
+QUEUE_RETENTION_DAYS = 14
 # The delay of a retry doubles up to this many seconds, and a random part of it is left out.
 LONGEST_DELAY, JITTER = 900, 0.25
 # What AWS uses if the template states nothing.
@@ -91,31 +89,3 @@ def _deliveries(seconds: float, jitter: float) -> int:
         elapsed += min(2**count, LONGEST_DELAY) * (1 - jitter)
         count += 1
     return count
-
-
-@rule("E9107", "The inbox must remember an event for as long as it can be delivered")
-def inbox_window(system: System) -> Problems:
-    """The same sum as `oncebox::inbox::Retention`."""
-    for (_, _, function, _), _, queue in system.queues():
-        settings = system.settings(function)
-        if "INBOX_TABLE" not in settings:
-            continue
-        path = (function, "Properties", "Environment", "Variables")
-        days = partial(system.setting, function)
-        longest = {}
-        dead = system.properties(system.dead_letters(queue))
-        for setting, default, each in (("QUEUE_RETENTION_DAYS", QUEUE_RETENTION_DAYS, queue), ("DLQ_RETENTION_DAYS", 14, dead)):
-            real = (system.number(each.get("MessageRetentionPeriod"), DEFAULT_RETENTION) or 0) / DAY
-            if real > days(setting, default):
-                yield (*path, setting), (
-                    f"{setting} is {days(setting, default):g}, and the queue keeps messages for {real:g} days"
-                )
-            longest[setting] = max(real, days(setting, default))
-        on_queue, on_dlq = longest.values()
-        parked = max(on_dlq, days("QUARANTINE_WINDOW_DAYS", 30))
-        needed = days("REPLAY_WINDOW_DAYS", 0) + days("SNS_RETRY_DAYS", SNS_RETRY_DAYS) + on_queue + parked + on_queue
-        if days("INBOX_WINDOW_DAYS", 90) < needed:
-            yield (*path, "INBOX_WINDOW_DAYS"), (
-                f"the inbox window is {days('INBOX_WINDOW_DAYS', 90):g} days, and an event can be delivered again after "
-                f"{needed:g}; it would be applied twice"
-            )

@@ -115,6 +115,12 @@ impl Subscriptions {
         self.passes(consumer, destinations, |one| one.matches(event_type, aggregate_type, None))
     }
 
+    /// Returns whether one of the routes is known to lead to a consumer.
+    pub(crate) fn is_reached(&self, consumer: &Function, routes: &Routes) -> bool {
+        let destinations: Vec<Destination> = routes.all().cloned().collect();
+        self.passes(consumer, &destinations, |_| Some(true)) == Some(true)
+    }
+
     fn passes(
         &self,
         consumer: &Function,

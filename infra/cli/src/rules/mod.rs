@@ -5,6 +5,7 @@ mod doctor;
 mod finding;
 mod outbox;
 mod policy;
+mod replay;
 mod stream_filter;
 mod subscriptions;
 mod tables;

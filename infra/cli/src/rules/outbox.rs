@@ -110,6 +110,7 @@ impl Doctor<'_> {
                 );
             }
             self.check_ttl(outbox, "expires_at", "outbox-ttl", "published events are kept and paid for without end");
+            self.check_replay_window(outbox);
         }
     }
 

@@ -159,7 +159,8 @@ impl Changed<'_> {
             ..self.mapping("relay", stream)
         };
         let routes = json!({"Order": [self.topic()]}).to_string();
-        let settings = [("ROUTES", routes.as_str())];
+        let keep_days = self.get::<u16>("outbox.keep_days").to_string();
+        let settings = [("ROUTES", routes.as_str()), ("OUTBOX_KEEP_DAYS", keep_days.as_str())];
         let mut sweeper = function("outbox-sweeper", &settings, Vec::new());
         sweeper.settings.extend(self.get::<HashMap<String, String>>("sweeper.settings"));
         let relays = ["outbox-relay", "second-relay"].into_iter().take(self.get("relay.count"));

@@ -1,0 +1,30 @@
+//! Checks that consumers expect the replay of every event that an outbox keeps.
+
+use oncebox::inbox::Retention;
+
+use super::doctor::Doctor;
+
+impl Doctor<'_> {
+    pub(super) fn check_replay_window(&mut self, outbox: &str) {
+        let system = &self.facts.system;
+        let (routes, days) = (system.routes(outbox), system.keep_days(outbox));
+        for consumer in system.consumers().filter(|one| self.facts.subscriptions.is_reached(one, &routes)) {
+            // With this setting, a consumer says which events it expects, and checks that when it starts.
+            if consumer.setting("REPLAY_WINDOW_DAYS").is_some() || consumer.setting("INBOX_TABLE").is_none() {
+                continue;
+            }
+            let stated = consumer.retention();
+            let needed = Retention { replay: u16::try_from(days).unwrap_or(u16::MAX), ..stated };
+            if stated.check().is_ok() && needed.check().is_err() {
+                let window = needed.max_redelivery_days();
+                self.report(
+                    "replay-window",
+                    consumer.owner(),
+                    format!("the outbox {outbox} keeps events for {days} days, which its inbox window does not cover"),
+                    "a replay can send events that are too old for the inbox, and they are quarantined",
+                    format!("set REPLAY_WINDOW_DAYS to {days} and INBOX_WINDOW_DAYS to at least {window}"),
+                );
+            }
+        }
+    }
+}
