@@ -39,8 +39,6 @@ Parameters:
 Conditions:
   CreatesLogGroup: !Equals [!Ref LogGroup, create]
   HasFilter: !Not [!Equals [!Select [0, !Ref EventTypes], '']]
-  # The default is not passed on, because an emulator can take a parameter for text.
-  HasOwnConcurrency: !Not [!Equals [!Ref MaximumConcurrency, '20']]
   MakesCalls: !Not [!Equals [!Ref PendingCallsTable, '']]
 
 Resources:
@@ -80,7 +78,7 @@ Resources:
       # Without this, Lambda deletes the messages that the consumer reports as failed, and they are lost.
       FunctionResponseTypes: [ReportBatchItemFailures]
       # Without this, a full queue can use up the concurrency of all functions in the account.
-      ScalingConfig: { MaximumConcurrency: !If [HasOwnConcurrency, !Ref MaximumConcurrency, 20] }
+      ScalingConfig: { MaximumConcurrency: !Ref MaximumConcurrency }
   Logs:
     Type: AWS::Logs::LogGroup
     Condition: CreatesLogGroup
