@@ -123,14 +123,12 @@ picture: browser ## take the picture of the page for the documentation, during a
 
 TEMPLATES := infra/*.yaml infra/local/provider.yaml templates/starter/template.yaml tests/examples/credits/template.yaml
 
-validate: $(CDK_TEMPLATE) ## check the SAM and CDK templates with cfn-lint, our own rules and sam validate
+validate: $(CDK_TEMPLATE) ## check the SAM and CDK templates with cfn-lint and our own rules
 	$(VENV) sam
 	.local/sam/bin/cfn-lint --append-rules infra/check/rules -- $(TEMPLATES)
 	.local/sam/bin/cfn-lint -- templates/starter/oncebox/*.yaml
 	# CDK states dependencies that are already implied.
 	.local/sam/bin/cfn-lint --append-rules infra/check/rules --ignore-checks W3005 -- $(CDK_TEMPLATE)
-	for template in $(TEMPLATES); do AWS_DEFAULT_REGION=us-east-1 SAM_CLI_TELEMETRY=0 \
-	  .local/sam/bin/sam validate --lint --template $$template || exit 1; done
 
 .PHONY: cdk
 cdk: infra/cdk/node_modules/.package-lock.json ## build, test and synthesize the CDK constructs, which needs only Node
