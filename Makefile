@@ -43,12 +43,14 @@ test-tools: .local/nextest examples browser $(CDK_TEMPLATE)
 	$(VENV) emulator cargo-lambda sam
 
 test: test-tools build ## run every test
-	@# Each of the two uses about one core.
-	echo test-guides test-scripts | xargs -n 1 -P 2 $(MAKE)
-	cd infra/local && ../../.local/emulator/bin/python -m tests.demo_test
 	$(NEXTEST) nextest run --workspace --all-targets $(FEATURES)
+	@# Each of these uses about one core.
+	echo test-demo test-guides test-scripts | xargs -n 1 -P 2 $(MAKE)
 
-.PHONY: test-guides test-scripts
+.PHONY: test-demo test-guides test-scripts
+test-demo:
+	cd infra/local && ../../.local/emulator/bin/python -m tests.demo_test
+
 test-guides:
 	cargo test --workspace --doc $(FEATURES)
 	cd infra/local && ../../.local/emulator/bin/python -m tests.starter_test
