@@ -1,4 +1,4 @@
-import { Annotations, Aspects, Duration, Lazy, Names, Stack, Validations } from 'aws-cdk-lib';
+import { Annotations, Aspects, Duration, Lazy, Names, Stack, Token, Tokenization, Validations } from 'aws-cdk-lib';
 import { TreatMissingData } from 'aws-cdk-lib/aws-cloudwatch';
 import * as dynamodb from 'aws-cdk-lib/aws-dynamodb';
 import * as events from 'aws-cdk-lib/aws-events';
@@ -142,7 +142,8 @@ export class Outbox extends Construct {
   /** The function that publishes, every minute, the rows that the relay did not. */
   readonly sweeper: lambda.Function;
   private readonly routes: Record<string, (Destination | RouteSettings)[]>;
-  private readonly keepDays: number;
+  /** The setting of every function that publishes, if published rows are kept. */
+  private readonly keepDays: string | undefined;
   /** Positions of stream records that were given up, whose rows are still in the outbox until the sweeper publishes them. */
   private readonly failures: sqs.Queue;
   /** The functions that send to the destinations: relay, sweeper, and producers that publish directly. */
@@ -154,8 +155,8 @@ export class Outbox extends Construct {
     this.senders = props.senders ?? [];
     this.routes = props.routes;
     this.checkRoutes();
-    const keepDays = (this.keepDays = props.keepDays ?? 0);
-    this.table = props.table ?? createOutboxTable(this, 'Table', keepDays > 0);
+    const keepDays = (this.keepDays = this.checkKeepDays(props.keepDays));
+    this.table = props.table ?? createOutboxTable(this, 'Table', !!keepDays);
     const stream = this.checkStream();
     this.quarantineTable = props.quarantineTable ?? createQuarantineTable(this, 'QuarantineTable');
     requireKeys(this, 'table', this.table, 'pk', 'sk');
@@ -172,7 +173,7 @@ export class Outbox extends Construct {
           OUTBOX_TABLE: table.tableName,
           QUARANTINE_TABLE: quarantineTable.tableName,
           ROUTES: this.routesJson(),
-          ...(keepDays > 0 && { OUTBOX_KEEP_DAYS: `${keepDays}` }),
+          ...(keepDays && { OUTBOX_KEEP_DAYS: keepDays }),
           ...props.functionOptions?.environment,
         },
       });
@@ -189,7 +190,7 @@ export class Outbox extends Construct {
     this.relay = publisher('Relay', props.relay, `${name}-relay`);
     this.sweeper = publisher('Sweeper', props.sweeper, `${name}-sweeper`);
     this.failures = this.readStream(stream, props.alarmTopic);
-    this.sweepEveryMinute(keepDays > 0);
+    this.sweepEveryMinute(!!keepDays);
     this.createAlarms(props.alarmTopic);
     if (props.senders) this.denyOtherSenders();
     checkLater(this, () => this.problems());
@@ -213,7 +214,7 @@ export class Outbox extends Construct {
     allowTable(to, ['PutItem'], this.table, { ...IN_TRANSACTION, ...own });
     if (options.publishDirectly) {
       to.addEnvironment('PUBLISH_DIRECTLY', 'on');
-      if (this.keepDays > 0) to.addEnvironment('OUTBOX_KEEP_DAYS', `${this.keepDays}`);
+      if (this.keepDays) to.addEnvironment('OUTBOX_KEEP_DAYS', this.keepDays);
       this.allowPublishing(to);
       allowTable(to, CHANGE_PUBLISHED, this.table, own);
     }
@@ -239,7 +240,7 @@ export class Outbox extends Construct {
 
   private *problems(): Iterable<Problem> {
     const [relay, sweeper] = [settingsOf(this.relay), settingsOf(this.sweeper)];
-    const keepsRows = Number(relay.OUTBOX_KEEP_DAYS) > 0;
+    const keepsRows = Number(relay.OUTBOX_KEEP_DAYS ?? 0) !== 0;
     yield* tableProblems(this.table, { stream: true, ...(keepsRows && { index: 'pending', ttl: 'expires_at' }) });
     yield* tableProblems(this.quarantineTable, QUARANTINE);
     const resolved = (value?: string) => JSON.stringify(Stack.of(this).resolve(value));
@@ -263,6 +264,14 @@ export class Outbox extends Construct {
   private sharesEventsWith(other: Outbox): boolean {
     const includes = (general: string) => Object.keys(other.routes).some((name) => `${name}/`.startsWith(`${general}/`));
     return other.table === this.table && Object.keys(this.routes).some(includes);
+  }
+
+  /** A number that only the deployment knows looks negative, and counts as one that keeps rows. */
+  private checkKeepDays(days = 0): string | undefined {
+    if (!Token.isUnresolved(days) && !(Number.isInteger(days) && days >= 0)) {
+      this.fail(`keepDays is ${days}, but must be a whole number of days, or 0 to delete published rows`);
+    }
+    return days === 0 ? undefined : Tokenization.stringifyNumber(days);
   }
 
   private checkRoutes(): void {

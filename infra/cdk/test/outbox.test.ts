@@ -1,7 +1,7 @@
 import { deepEqual, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { App, Stack } from 'aws-cdk-lib';
+import { App, CfnParameter, Stack } from 'aws-cdk-lib';
 import { Annotations, Match, Template } from 'aws-cdk-lib/assertions';
 import * as dynamodb from 'aws-cdk-lib/aws-dynamodb';
 import * as events from 'aws-cdk-lib/aws-events';
@@ -79,6 +79,16 @@ test('kept rows expire, and an index has the others', () => {
   });
   const Variables = Match.objectLike({ OUTBOX_KEEP_DAYS: '7' });
   template.allResourcesProperties('AWS::Lambda::Function', { Environment: { Variables } });
+});
+
+test('the days of kept rows can be a parameter, but not a fraction', () => {
+  const stack = new Stack(new App(), 'Shop');
+  outbox(stack, { keepDays: new CfnParameter(stack, 'Days', { type: 'Number' }).valueAsNumber });
+  const template = Template.fromStack(stack);
+  template.hasResourceProperties('AWS::DynamoDB::Table', { GlobalSecondaryIndexes: [Match.objectLike({ IndexName: 'pending' })] });
+  const Variables = Match.objectLike({ OUTBOX_KEEP_DAYS: { Ref: 'Days' } });
+  template.allResourcesProperties('AWS::Lambda::Function', { Environment: { Variables } });
+  for (const keepDays of [0.5, -1]) throws(() => outbox(new Stack(), { keepDays }), /must be a whole number of days/);
 });
 
 test('a producer gets its settings, and the right to write events in transactions', () => {
