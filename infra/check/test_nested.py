@@ -128,6 +128,24 @@ class Nested(unittest.TestCase):
         parameter = "\nParameters:\n  Stored: { Type: 'AWS::SSM::Parameter::Value<String>', Default: /shop/name }\n"
         self.assertEqual(self.rules(("\nParameters:\n", parameter), ("NAME: charge-order", "NAME: !Ref Stored")), [])
 
+    def test_a_setting_that_only_the_deployment_knows_is_not_compared(self):
+        def settings(*lines):
+            return "MAX_RECEIVE_COUNT:", "\n        ".join((*lines, "MAX_RECEIVE_COUNT:"))
+
+        self.assertEqual(self.rules(settings("REPLAY_WINDOW_DAYS: 30")), ["E9107"])
+        for unknown in ("!If [Prod, 400, 120]", "!FindInMap [Stages, prod, days]", "'{{resolve:ssm:/days}}'"):
+            self.assertEqual(self.rules(settings("REPLAY_WINDOW_DAYS: 30", f"INBOX_WINDOW_DAYS: {unknown}")), [], unknown)
+            self.assertEqual(self.rules(settings(f"SNS_RETRY_DAYS: {unknown}", "INBOX_WINDOW_DAYS: 60")), [], unknown)
+            self.assertEqual(self.rules(("NAME: charge-order", f"NAME: {unknown}")), [], unknown)
+
+    def test_kept_rows_are_found_behind_a_topic_of_another_stack(self):
+        topic = "arn:aws:sns:eu-central-1:123456789012:orders"
+        file = self.starter("oncebox/outbox.yaml", '["${EventsTopic}"]', f'["{topic}"]')
+        text = file.read_text().replace("  QuarantineTable:", "  KeepDays: 30\n        QuarantineTable:")
+        for subscribed, expected in ((topic, ["W9128"]), (f"{topic}-2", [])):
+            file.write_text(text.replace("!GetAtt Outbox.Outputs.Topic", subscribed))
+            self.assertEqual([rule for rule, _, _ in check(file) if rule != "I9120"], expected)
+
     def test_a_role_can_be_limited_to_a_part_of_its_rows(self):
         self.assertEqual(self.rules(("'Order#*'", "'Order#eu-*'")), [])
 

@@ -5,8 +5,8 @@ import { Annotations, Stack, Token } from 'aws-cdk-lib';
 import * as dynamodb from 'aws-cdk-lib/aws-dynamodb';
 import type { Construct } from 'constructs';
 
-/** With an error, the system does not work. A warning has an id, by which an app can acknowledge it. */
-export type Problem = { error: string } | { warning: string; id: string };
+/** With an error, the system does not work. A warning has an id, by which an app can acknowledge it, and can be about another construct. */
+export type Problem = { error: string } | { warning: string; id: string; about?: Construct };
 type Settings = Record<string, string>;
 
 /** Reports the problems when the app is synthesized. */
@@ -15,7 +15,7 @@ export function checkLater(scope: Construct, problems: () => Iterable<Problem>):
     const errors = [];
     for (const problem of problems()) {
       if ('error' in problem) errors.push(problem.error);
-      else Annotations.of(scope).addWarningV2(`oncebox:${problem.id}`, problem.warning);
+      else Annotations.of(problem.about ?? scope).addWarningV2(`oncebox:${problem.id}`, problem.warning);
     }
     return errors;
   };
@@ -108,13 +108,13 @@ export function* inboxWindowProblems(settings: Settings): Iterable<Problem> {
 }
 
 /** With `REPLAY_WINDOW_DAYS`, a consumer says which events it expects, and `inboxWindowProblems` checks that. */
-export function* replayWindowProblems(consumer: string, settings: Settings, keepDays: number): Iterable<Problem> {
+export function* replayWindowProblems(about: Construct, settings: Settings, keepDays: number): Iterable<Problem> {
   const [window, needed] = inboxDays(settings);
   if (!settings.REPLAY_WINDOW_DAYS && needed <= window && window < needed + keepDays) {
     const warning =
-      `a replay can send events that are too old for the inbox of ${consumer}, and they are quarantined; in its environment, set ` +
+      `a replay can send events that are too old for this consumer's inbox, and they are quarantined; in its environment, set ` +
       `REPLAY_WINDOW_DAYS to ${keepDays} and INBOX_WINDOW_DAYS to at least ${needed + keepDays}`;
-    yield { id: 'replayWindow', warning };
+    yield { id: 'replayWindow', warning, about };
   }
 }
 

@@ -169,8 +169,8 @@ export class Consumer extends Construct {
   readonly inboxTable: dynamodb.ITable | undefined;
   /** The table of messages that need a person. */
   readonly quarantineTable: dynamodb.ITable;
-  /** @internal The queue, and the topic or event bus that feeds it. */
-  readonly _sources: unknown[];
+  /** @internal The ARNs of the queue, and of the topic or event bus that feeds it. */
+  readonly _sources: (string | undefined)[];
   private readonly pendingCalls: dynamodb.ITable | undefined;
   private readonly messages: lambda.EventSourceMapping;
   private readonly senders: string[];
@@ -186,7 +186,7 @@ export class Consumer extends Construct {
     const environment = props.functionOptions?.environment ?? {};
 
     this.queue = props.queue ?? this.createQueue(timeout, props.topic?.fifo ?? false);
-    this._sources = [this.queue, props.topic, props.eventBus];
+    this._sources = [this.queue.queueArn, props.topic?.topicArn, props.eventBus?.eventBusArn];
     if (props.deadLetterQueue && this.queue instanceof sqs.Queue) {
       this.fail('deadLetterQueue is only for a queue of another app; name it in the deadLetterQueue of the queue');
     }

@@ -249,8 +249,8 @@ export class Outbox extends Construct {
     }
     const all = this.node.root.node.findAll();
     for (const each of all.filter((one) => one instanceof Consumer)) {
-      if (each.inboxTable && this.destinations().some((to) => each._sources.includes(to))) {
-        yield* replayWindowProblems(each.node.path, settingsOf(each.function), Number(relay.OUTBOX_KEEP_DAYS));
+      if (each.inboxTable && this.destinations().some((to) => each._sources.includes(describe(to).arn))) {
+        yield* replayWindowProblems(each, settingsOf(each.function), Number(relay.OUTBOX_KEEP_DAYS));
       }
     }
     const other = all.find((each) => each instanceof Outbox && each !== this && this.sharesEventsWith(each));

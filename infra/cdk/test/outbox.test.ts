@@ -91,6 +91,17 @@ test('the days of kept rows can be a parameter, but not a fraction', () => {
   for (const keepDays of [0.5, -1]) throws(() => outbox(new Stack(), { keepDays }), /must be a whole number of days/);
 });
 
+test('kept rows are a warning at each consumer that gets them and would forget them, also through an imported topic', () => {
+  const stack = new Stack(new App(), 'Shop');
+  outbox(stack, { keepDays: 30 });
+  for (const name of ['orders', 'payments']) {
+    const topic = sns.Topic.fromTopicArn(stack, `${name}Again`, `arn:aws:sns:eu-central-1:123456789012:${name}`);
+    new Consumer(stack, name, { name, code: code(), topic });
+  }
+  const found = Annotations.fromStack(stack).findWarning('*', Match.stringLikeRegexp('INBOX_WINDOW_DAYS to at least 111'));
+  deepEqual(found.map(({ id }) => id), ['/Shop/orders']);
+});
+
 test('a producer gets its settings, and the right to write events in transactions', () => {
   const stack = new Stack(new App(), 'Shop');
   const created = outbox(stack, { table: table(stack, dynamodb.StreamViewType.NEW_AND_OLD_IMAGES) });

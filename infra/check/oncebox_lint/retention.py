@@ -1,6 +1,8 @@
 """Rules for how long the inbox remembers an event."""
 
+import math
 from collections.abc import Iterator
+from typing import Any
 
 from .nested import VARIABLE, as_text
 from .queues import DAY, DEFAULT_RETENTION, QUEUE_RETENTION_DAYS
@@ -20,12 +22,13 @@ def inbox_window(system: System) -> Problems:
         path = (function, "Properties", "Environment", "Variables")
         for setting, stated, real in _queue_days(system, function, queue):
             if real > stated:
-                yield (*path, setting), f"{setting} is {stated:g}, and the queue keeps messages for {real:g} days"
-        window = system.setting(function, "INBOX_WINDOW_DAYS", INBOX_WINDOW_DAYS)
-        needed = system.setting(function, "REPLAY_WINDOW_DAYS", 0) + _delivery_days(system, function, queue)
+                yield (*path, setting), f"{setting} is {stated:g}, and the queue keeps messages for {real:g} days; use one value"
+        window = _days(system, function, "INBOX_WINDOW_DAYS", INBOX_WINDOW_DAYS)
+        needed = _days(system, function, "REPLAY_WINDOW_DAYS", 0) + _delivery_days(system, function, queue)
         if window < needed:
             yield (*path, "INBOX_WINDOW_DAYS"), (
-                f"the inbox window is {window:g} days, and an event can be delivered again after {needed:g}; it would be applied twice"
+                f"the inbox window of {function} is {window:g} days, and an event that is delivered again after {needed:g} would be "
+                f"applied twice; set INBOX_WINDOW_DAYS to at least {needed:g}"
             )
 
 
@@ -34,16 +37,22 @@ def replay_window(system: System) -> Problems:
     """With `REPLAY_WINDOW_DAYS`, a consumer says which events it expects, and E9107 checks that."""
     for (_, _, function, _), name, queue in system.queues():
         settings = system.settings(function)
-        window = system.number(settings.get("INBOX_WINDOW_DAYS"), INBOX_WINDOW_DAYS)
-        if "INBOX_TABLE" not in settings or "REPLAY_WINDOW_DAYS" in settings or window is None:
+        if "INBOX_TABLE" not in settings or system.value(settings.get("REPLAY_WINDOW_DAYS", "")) != "":
             continue
-        kept = max((system.setting(relay, "OUTBOX_KEEP_DAYS", 0) for relay in _relays_to(system, name)), default=0)
-        delivery = _delivery_days(system, function, queue)
+        kept = max((_days(system, relay, "OUTBOX_KEEP_DAYS", 0) for relay in _relays_to(system, name)), default=0)
+        window, delivery = _days(system, function, "INBOX_WINDOW_DAYS", INBOX_WINDOW_DAYS), _delivery_days(system, function, queue)
         if delivery <= window < kept + delivery:
             yield (function, "Properties", "Environment", "Variables"), (
-                f"an outbox keeps this consumer's events for {kept:g} days, so a replay can send events that are too old for its inbox, "
+                f"an outbox keeps events for {kept:g} days, so a replay can send some that are too old for the inbox of {function}, "
                 f"and they are quarantined; set REPLAY_WINDOW_DAYS to {kept:g} and INBOX_WINDOW_DAYS to at least {kept + delivery:g}"
             )
+
+
+def _days(system: System, function: str, setting: str, default: float) -> float:
+    """A value that only the deployment knows is NaN, which passes every comparison. An empty one is not set."""
+    value = system.value(system.settings(function).get(setting, ""))
+    days = system.number(default if value == "" else value)
+    return math.nan if days is None else days
 
 
 def _queue_days(system: System, function: str, queue: Json) -> Iterator[tuple[str, float, float]]:
@@ -51,26 +60,27 @@ def _queue_days(system: System, function: str, queue: Json) -> Iterator[tuple[st
     dead = system.properties(system.dead_letters(queue))
     for setting, default, each in (("QUEUE_RETENTION_DAYS", QUEUE_RETENTION_DAYS, queue), ("DLQ_RETENTION_DAYS", DLQ_RETENTION_DAYS, dead)):
         seconds = system.number(each.get("MessageRetentionPeriod"), DEFAULT_RETENTION) or 0
-        yield setting, system.setting(function, setting, default), seconds / DAY
+        yield setting, _days(system, function, setting, default), seconds / DAY
 
 
 def _delivery_days(system: System, function: str, queue: Json) -> float:
     """The same sum as `oncebox::inbox::Retention`, without replays."""
     on_queue, on_dlq = (max(stated, real) for _, stated, real in _queue_days(system, function, queue))
-    parked = max(on_dlq, system.setting(function, "QUARANTINE_WINDOW_DAYS", QUARANTINE_WINDOW_DAYS))
-    return system.setting(function, "SNS_RETRY_DAYS", SNS_RETRY_DAYS) + on_queue + parked + on_queue
+    parked = max(on_dlq, _days(system, function, "QUARANTINE_WINDOW_DAYS", QUARANTINE_WINDOW_DAYS))
+    return _days(system, function, "SNS_RETRY_DAYS", SNS_RETRY_DAYS) + on_queue + parked + on_queue
 
 
 def _relays_to(system: System, queue: str) -> Iterator[str]:
     """The relays with a route to the queue, or to a topic or event bus that feeds it."""
-    sources = {queue}
+    sources: list[Any] = [{"Ref": queue}]
     for _, subscription in system.of("AWS::SNS::Subscription"):
         if system.name(subscription.get("Endpoint")) == queue:
-            sources.add(system.name(subscription.get("TopicArn")))
+            sources.append(subscription.get("TopicArn"))
     for _, bus_rule in system.of("AWS::Events::Rule"):
         if any(system.name(as_dict(each).get("Arn")) == queue for each in as_list(bus_rule.get("Targets"))):
-            sources.add(system.name(bus_rule.get("EventBusName")))
+            sources.append(bus_rule.get("EventBusName"))
     for relay in system.relays():
         routes = as_text(system.value(system.settings(relay.function).get("ROUTES")))
-        if sources & {each.partition(".")[0] for each in VARIABLE.findall(routes)}:
+        names = {each.partition(".")[0] for each in VARIABLE.findall(routes)}
+        if any(system.name(each) in names or f'"{as_text(system.value(each))}"' in routes for each in sources):
             yield relay.function

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from .nested import VARIABLE, Stack, as_text, from_text
+from .nested import UNKNOWN, VARIABLE, Stack, as_text, from_text
 from .values import Json, as_dict, as_list
 
 # Functions share these tables, so each partition key begins with the name of the function that owns the row.
@@ -107,6 +107,8 @@ class System:
     def value(self, value: Any) -> Any:
         """The value with the defaults of its parameters. The default of a parameter from SSM is only the place of its value."""
         match value:
+            case str() if "{{resolve:" in value:
+                return UNKNOWN
             case {"Ref": str(name)} if "SSM::Parameter::Value" not in str(as_dict(self.parameters.get(name)).get("Type")):
                 return as_dict(self.parameters.get(name)).get("Default", value)
             case {"Fn::Sub": str(text)}:

@@ -143,6 +143,8 @@ impl Changed<'_> {
         billing.timeout = Duration::from_secs(self.get("consumer.timeout"));
         billing.settings.extend(self.get::<HashMap<String, String>>("consumer.settings"));
         billing.settings.retain(|name, _| name != "QUARANTINE_TABLE" || self.get("consumer.quarantine"));
+        // As `Function::new` does.
+        billing.settings.retain(|_, value| !value.is_empty());
         let twin = self.only("consumer.twin", "twin").map(|name| Function { name, ..billing.clone() });
         [billing].into_iter().chain(twin).collect()
     }
