@@ -70,13 +70,24 @@ class Nested(unittest.TestCase):
             ("{ Value: !Ref AlarmTopic,", "{ Value: !GetAtt ChargeOrder.Outputs.Queue,", "has no output Queue;"),
             ("EventTypes:", "EventType:", "consumer.yaml has no parameter EventType; use one of Name, EventTypes,"),
             ("        Topic: !GetAtt Outbox.Outputs.Topic\n", "", "consumer.yaml needs the parameter Topic;"),
+            ("!GetAtt Outbox.Outputs.Topic", "!Ref AWS::NoValue", "consumer.yaml needs the parameter Topic;"),
+            ("oncebox/tables.yaml", "oncebox/tables.yaml\n      Parameters: { Stage: dev }", "no parameter Stage; add it there, or remove"),
+            ("EventTypes: OrderPlaced", "MaximumConcurrency: 1", "MaximumConcurrency of consumer.yaml must be at least 2"),
+            ("EventTypes: OrderPlaced", "MaximumConcurrency: '1001'", "must be at most 1000"),
+            ("EventTypes: OrderPlaced", "VisibilityTimeout: 30s", "must be a number"),
+            ("EventTypes: OrderPlaced", "LogGroup: Existing", "must be create or existing"),
         ):
             [message] = [message for rule, _, message in check(self.starter("template.yaml", right, wrong)) if rule == "E9127"]
             self.assertIn(expected, message)
 
+    def test_a_missing_output_is_shown_where_it_is_read(self):
+        problems = check(self.starter("template.yaml", "Outputs.Routes", "Outputs.Route"))
+        self.assertEqual([each[:2] for each in problems], [("E9127", "PlaceOrderFunction")])
+
     def test_names_that_a_macro_adds_are_not_missed(self):
         included = "        Fn::Transform: { Name: AWS::Include, Parameters: { Location: common.yaml } }\n"
         self.assertEqual(self.rules(("        Topic: !GetAtt Outbox.Outputs.Topic\n", included)), [])
+        self.assertEqual(self.rules(("oncebox/tables.yaml", "oncebox/tables.yaml\n      Parameters: !Ref AWS::NoValue")), [])
 
     def test_a_consumer_that_makes_calls_needs_the_table_and_time(self):
         table = "!GetAtt Tables.Outputs.PendingCallsTable"

@@ -11,6 +11,6 @@ from .permissions import own_rows
 from .publishers import publisher_settings, sweeper
 from .queues import queue_limits, visibility
 from .retention import inbox_window, replay_window
-from .stacks import nested_names, nested_templates
+from .stacks import nested_interfaces, nested_templates
 from .tables import consumer_tables, expiry, table_format, table_keys, table_ttl
 from .topics import shared_dead_letters, subscriptions

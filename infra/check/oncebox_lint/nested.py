@@ -5,9 +5,9 @@ and an output becomes the value behind it. Conditions are decided where these va
 """
 
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from cfnlint.decode import decode
 from cfnlint.template import Template
@@ -17,7 +17,17 @@ from .values import Json, as_dict, as_list
 LOCATION = {"AWS::Serverless::Application": "Location", "AWS::CloudFormation::Stack": "TemplateURL"}
 NO_VALUE, UNKNOWN = {"Ref": "AWS::NoValue"}, {"Ref": "AWS::Unknown"}
 VARIABLE = re.compile(r"\$\{([^!}][^}]*)\}")
-OUTPUT = re.compile(r"\$\{(\w+)\.Outputs\.(\w+)\}")
+
+
+class Interface(NamedTuple):
+    """A nested stack and its parent, as they are written. Only the arguments are resolved."""
+
+    prefix: str  # of the parent's resources
+    name: str
+    file: str
+    template: Json
+    arguments: Json
+    parent: Json
 
 
 class Stack:
@@ -45,19 +55,11 @@ class Stack:
             return self._nested[stack].global_settings(inner)
         return as_dict(as_dict(as_dict(self._section("Globals").get("Function")).get("Environment")).get("Variables"))
 
-    def mismatches(self) -> Iterator[tuple[str, str]]:
-        """Yields each nested stack whose template lacks a parameter or an output that its parent uses, or needs another parameter."""
-        used = _outputs_in([self._section("Resources"), self._section("Outputs")])
+    def interfaces(self) -> Iterator[Interface]:
+        """Yields each nested stack, at any depth."""
         for name, stack in self._nested.items():
-            parameters, file = stack._section("Parameters"), stack._file.name
-            outputs = sorted({output for owner, output in used if owner == name})
-            required = [each for each, parameter in parameters.items() if "Default" not in as_dict(parameter)]
-            for kind, wanted, known in (("output", outputs, stack._section("Outputs")), ("parameter", stack._arguments, parameters)):
-                for each in _missing(wanted, known):
-                    yield self._prefix + name, f"{file} has no {kind} {each}; use one of {', '.join(known) or 'another template'}"
-            for each in _missing(required, stack._arguments):
-                yield self._prefix + name, f"{file} needs the parameter {each}; add it to the Parameters"
-            yield from stack.mismatches()
+            yield Interface(self._prefix, name, stack._file.name, stack._template, self._resolve(stack._arguments), self._template)
+            yield from stack.interfaces()
 
     def _section(self, name: str) -> Json:
         return as_dict(self._template.get(name))
@@ -158,25 +160,6 @@ def as_text(value: Any) -> str:
 
 def from_text(text: str) -> Any:
     return {"Fn::Sub": text} if VARIABLE.search(text) else text
-
-
-def _outputs_in(value: Any) -> list[tuple[str, str]]:
-    """The nested stack and the name of each output that a part of a template reads."""
-    match value:
-        case {"Fn::GetAtt": _} | {"Fn::Sub": str()}:
-            return OUTPUT.findall(as_text(value))
-        case {"Fn::Sub": [str(text), variables]}:
-            return OUTPUT.findall(text) + _outputs_in(variables)
-        case dict():
-            return _outputs_in(list(value.values()))
-        case list():
-            return [each for item in value for each in _outputs_in(item)]
-    return []
-
-
-def _missing(wanted: Collection[str], known: Collection[str]) -> list[str]:
-    """A function such as `Fn::ForEach` can stand for any name."""
-    return [] if any(str(each).startswith("Fn::") for each in (*wanted, *known)) else [each for each in wanted if each not in known]
 
 
 def _split(value: Any) -> list[Any]:

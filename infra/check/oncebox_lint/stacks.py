@@ -1,7 +1,15 @@
 """Rules for nested stacks."""
 
+import re
+from collections.abc import Collection, Iterator
+from typing import Any
+
+from .nested import Interface, as_text
 from .rule import Problems, rule
 from .system import System
+from .values import Json, as_dict, as_list
+
+OUTPUT = re.compile(r"\$\{(\w+)\.Outputs\.(\w+)\}")
 
 
 @rule("W9121", "The template of a nested stack must be readable")
@@ -11,6 +19,68 @@ def nested_templates(system: System) -> Problems:
 
 
 @rule("E9127", "A nested stack must have the parameters and outputs that its parent uses")
-def nested_names(system: System) -> Problems:
-    for name, problem in system.mismatches():
-        yield (name, "Properties"), f"the deployment would fail, because {problem}"
+def nested_interfaces(system: System) -> Problems:
+    for stack in system.interfaces():
+        for resource, problem in (*_outputs(stack), *((stack.name, each) for each in _parameters(system, stack))):
+            yield (stack.prefix + resource, "Properties"), f"the deployment would fail, because {problem}"
+
+
+def _outputs(stack: Interface) -> Iterator[tuple[str, str]]:
+    """The resource that reads a missing output, and the problem. An output of the parent is shown at the nested stack."""
+    known = as_dict(stack.template.get("Outputs"))
+    for resource, part in (*as_dict(stack.parent.get("Resources")).items(), (stack.name, stack.parent.get("Outputs"))):
+        for each in _missing(sorted({output for owner, output in _outputs_in(part) if owner == stack.name}), known):
+            yield resource, f"{stack.file} has no output {each}; {_remedy(known)}"
+
+
+def _parameters(system: System, stack: Interface) -> Iterator[str]:
+    known = {name: as_dict(each) for name, each in as_dict(stack.template.get("Parameters")).items()}
+    arguments = as_dict(stack.arguments)
+    for name in _missing(arguments, known):
+        yield f"{stack.file} has no parameter {name}; {_remedy(known)}"
+    for name in _missing([name for name, each in known.items() if "Default" not in each], arguments):
+        yield f"{stack.file} needs the parameter {name}; add it to the Parameters"
+    for name, value in arguments.items():
+        if name in known and (needed := _unmet_constraint(system, known[name], system.value(value))):
+            yield f"the parameter {name} of {stack.file} must be {needed}"
+
+
+def _unmet_constraint(system: System, parameter: Json, value: Any) -> str | None:
+    if isinstance(value, dict | list) or parameter.get("Type") not in ("String", "Number"):
+        return None
+    allowed = list(map(as_text, as_list(parameter.get("AllowedValues", value))))
+    if as_text(value) not in allowed:
+        return " or ".join(allowed)
+    if parameter["Type"] == "Number":
+        number, least, most = (system.number(each) for each in (value, parameter.get("MinValue"), parameter.get("MaxValue")))
+        if number is None:
+            return "a number"
+        if least is not None and number < least:
+            return f"at least {least:g}"
+        if most is not None and number > most:
+            return f"at most {most:g}"
+    return None
+
+
+def _outputs_in(value: Any) -> list[tuple[str, str]]:
+    """The nested stack and the name of each output that a part of a template reads."""
+    match value:
+        case {"Fn::GetAtt": _} | {"Fn::Sub": str()}:
+            return OUTPUT.findall(as_text(value))
+        case {"Fn::Sub": [str(text), variables]}:
+            return OUTPUT.findall(text) + _outputs_in(variables)
+        case dict():
+            return _outputs_in(list(value.values()))
+        case list():
+            return [each for item in value for each in _outputs_in(item)]
+    return []
+
+
+def _missing(wanted: Collection[str], known: Collection[str]) -> list[str]:
+    """A function such as `Fn::Transform` can stand for any name."""
+    has_function = any(each == "Ref" or str(each).startswith("Fn::") for each in (*wanted, *known))
+    return [] if has_function else [each for each in wanted if each not in known]
+
+
+def _remedy(known: Collection[str]) -> str:
+    return f"use one of {', '.join(known)}" if known else "add it there, or remove it here"

@@ -30,7 +30,7 @@ class System:
         self.parameters = template.get("Parameters") or {}
         stack = Stack(template, file)
         self.resources, self.unreadable = dict(stack.resources()), stack.unreadable
-        self.global_settings, self.mismatches = stack.global_settings, stack.mismatches
+        self.global_settings, self.interfaces = stack.global_settings, stack.interfaces
 
     def of(self, *types: str) -> Iterator[tuple[str, Json]]:
         """The names and properties of all resources of a type."""
