@@ -45,6 +45,9 @@ class Nested(unittest.TestCase):
             (("template.yaml", "!Ref ChargeOrderFunctionRole", "!Ref ChargeOrderFunction"), ("E9125", "ChargeOrder")),
             (("template.yaml", "!Ref ChargeOrderFunctionRole", "!GetAtt ChargeOrderFunctionRole.Arn"), ("E9125", "ChargeOrder")),
             (("template.yaml", "  QuarantineTable:", "  KeepDays: 30\n        QuarantineTable:"), ("W9128", "ChargeOrderFunction")),
+            (("template.yaml", "n: !Ref ChargeOrderFunction", "n: !GetAtt ChargeOrderFunction.Arn"), ("E9125", "ChargeOrder")),
+            (("template.yaml", "!GetAtt Outbox.Outputs.Topic", "!Ref AlarmTopic"), ("E9125", "ChargeOrder")),
+            (("template.yaml", "Outbox.Outputs.Topic", "Outbox.Outputs.Routes"), ("E9125", "ChargeOrder")),
             (("template.yaml", "'Order#*'", "'*'"), ("E9111", "PlaceOrderFunction")),
             (("template.yaml", "NAMESPACE: !Ref AWS::StackName", "NAMESPACE: shop"), ("W9124", "ChargeOrder")),
             (("template.yaml", "oncebox/tables.yaml", "tables.yaml"), ("W9121", "Tables")),
@@ -101,6 +104,13 @@ class Nested(unittest.TestCase):
         self.assertEqual(self.rules(common, allowed), ["W9126"])
         self.assertEqual(self.rules(common), [])
         self.assertEqual(self.rules(allowed, *time), ["E9125"])
+        self.assertEqual(self.rules(("EventTypes:", f"PendingCallsTable: !If [Calls, {table}, '']\n        EventTypes:")), [])
+
+    def test_a_consumer_has_its_name_in_a_setting_or_as_the_name_of_its_function(self):
+        without = ("CONSUMER_NAME: charge-order, ", "")
+        named = ("      Environment: { Variables: {", "      FunctionName: charge-order\n      Environment: { Variables: {")
+        self.assertEqual(self.rules(without), ["E9125"])
+        self.assertEqual(self.rules(without, named), [])
 
     def test_a_copied_consumer_that_still_names_the_first_function_is_found(self):
         [first] = re.findall(r"  ChargeOrder:\n.*?\n\n", (STARTER / "template.yaml").read_text(), re.DOTALL)

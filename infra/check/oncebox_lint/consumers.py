@@ -2,6 +2,7 @@
 
 import re
 
+from .arguments import argument_problems
 from .nested import as_text
 from .permissions import business_tables
 from .policies import includes, statements
@@ -20,7 +21,7 @@ RECEIVE = "sqs:ReceiveMessage"
 def consumer_permissions(system: System) -> Problems:
     """Another stack can add permissions, so this needs a policy in the template that is meant for the consumer."""
     for mapping, queue, _ in system.queues():
-        yield from list(_role_problems(system, mapping, queue)) or _other_arguments(system, mapping)
+        yield from list(_role_problems(system, mapping, queue)) or argument_problems(system, mapping)
 
 
 @rule("W9126", "A consumer that makes calls must have the time for them")
@@ -43,25 +44,6 @@ def _role_problems(system: System, mapping: Mapping, queue: str) -> Problems:
     else:
         yield from _other_name(system, mapping.function, allowed)
         yield from _missing_table(system, mapping.function, allowed)
-
-
-def _other_arguments(system: System, mapping: Mapping) -> Problems:
-    """Compares the parameters of consumer.yaml with the function's settings, for mistakes that leave no permission missing."""
-    stack = mapping.path[0].rpartition("/")[0]
-    arguments, settings = as_dict(system.properties({"Ref": stack}).get("Parameters")), system.settings(mapping.function)
-    if not {"Name", "Function", "Role", "Tables"} <= arguments.keys() or not system.is_a(mapping.function, "::Function"):
-        return
-    stated, own = system.value(arguments["Name"]), system.value(settings.get("CONSUMER_NAME"))
-    if isinstance(stated, str) and isinstance(own, str) and stated != own:
-        yield (stack, "Properties", "Parameters", "Name"), (
-            f"this queue and its alarms are for {stated}, but {mapping.function} reads it, whose CONSUMER_NAME is {own}; set Function "
-            f"and Role to those of {stated}, or use one name"
-        )
-    if system.value(arguments.get("PendingCallsTable")) and not {"PENDING_CALLS_TABLE", "REMOTE_TABLE"} & settings.keys():
-        yield (stack, "Properties", "Parameters", "PendingCallsTable"), (
-            f"this parameter only allows the use of the table, and {mapping.function} does not know its name; set PENDING_CALLS_TABLE "
-            "in the function's environment too"
-        )
 
 
 def _other_role(system: System, function: str, queue: str, allowed: list[Json]) -> Problems:

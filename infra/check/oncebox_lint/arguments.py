@@ -1,0 +1,45 @@
+"""Mistakes in the parameters of consumer.yaml that leave no permission missing."""
+
+from collections.abc import Iterator
+
+from .nested import as_text
+from .rule import Problems
+from .system import TABLES, Mapping, System
+from .values import Json, as_dict
+
+
+def argument_problems(system: System, mapping: Mapping) -> Problems:
+    stack = mapping.path[0].rpartition("/")[0]
+    arguments = as_dict(system.properties({"Ref": stack}).get("Parameters"))
+    if {"Name", "Function", "Role", "Topic", "Tables"} <= arguments.keys() and system.is_a(mapping.function, "::Function"):
+        for parameter, problem in (*_function(system, mapping.function, arguments), *_topic(system, arguments)):
+            yield (stack, "Properties", "Parameters", parameter), problem
+
+
+def _function(system: System, function: str, arguments: Json) -> Iterator[tuple[str, str]]:
+    settings = system.settings(function)
+    if as_text(arguments["Function"]).endswith(".Arn}"):
+        yield "Function", f"the log group and the alarms need the function's name, not its ARN; use !Ref {function}"
+    stated = system.value(arguments["Name"])
+    own = system.value(settings.get("CONSUMER_NAME"))
+    has_that_name = system.value(system.properties({"Ref": function}).get("FunctionName")) == stated
+    if isinstance(stated, str) and (own != stated if isinstance(own, str) else own is None and not has_that_name):
+        yield "Name", (
+            f"this queue and its alarms are for {stated}, but {function} reads it, whose CONSUMER_NAME is {own or 'not set'}; set "
+            f"Function and Role to those of {stated}, or give the function this CONSUMER_NAME"
+        )
+    calls = system.value(arguments.get("PendingCallsTable"))
+    has_table = calls != "" if isinstance(calls, str) else system.is_a(system.name(calls), *TABLES)
+    if has_table and not {"PENDING_CALLS_TABLE", "REMOTE_TABLE"} & settings.keys():
+        yield "PendingCallsTable", (
+            f"this parameter only allows the use of the table, and {function} does not know its name; set PENDING_CALLS_TABLE in the "
+            "function's environment too"
+        )
+
+
+def _topic(system: System, arguments: Json) -> Iterator[tuple[str, str]]:
+    remedy = "use the ARN of the topic with the events, such as !GetAtt Outbox.Outputs.Topic"
+    if system.is_a(system.name(arguments["Topic"]), "SNS::Topic") and arguments["Topic"] == arguments.get("AlarmTopic"):
+        yield "Topic", f"this is the topic of the alarms, so the consumer gets no event; {remedy}"
+    elif not as_text(system.value(arguments["Topic"])).startswith(("arn:", "${")):
+        yield "Topic", f"this is no ARN; {remedy}"
