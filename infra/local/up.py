@@ -24,8 +24,7 @@ import bootstrap
 if __name__ == "__main__":
     bootstrap.enter()
 
-import metrics  # noqa: E402 - needs the environment
-from companions import Page, Provider  # noqa: E402
+from companions import Page, Provider  # noqa: E402 - needs the environment
 from oncebox_dev.clients import clients  # noqa: E402
 from oncebox_dev.emulator import ACCESS_KEY_ID, ARCHITECTURE, OPERATOR, REGION, SECRET_ACCESS_KEY, Emulator  # noqa: E402
 from oncebox_dev.permissions import create_operator  # noqa: E402
@@ -110,7 +109,6 @@ def main(options: argparse.Namespace) -> None:
             create_operator(aws, STACK)
             names |= vars(deployed) | {"operator_access_key_id": OPERATOR}
             if options.page:
-                metrics.start(aws)
                 page = Page(emulator.endpoint, options.binaries)
                 names["page"] = page.address
         print(json.dumps(names), flush=True)

@@ -9,7 +9,7 @@ from ministack.app import main
 from ministack.services import dynamodb, lambda_svc, sqs
 from ministack.services.cloudformation import provisioners
 
-from . import iam
+from . import iam, metrics
 
 
 def limit_retry_delays(seconds: int) -> None:
@@ -70,6 +70,7 @@ def keep_connections_open() -> None:
 if __name__ == "__main__":
     keep_connections_open()
     iam.install()
+    metrics.install()
     require_whole_keys()
     read_concurrency_as_number()
     log_crashes()
