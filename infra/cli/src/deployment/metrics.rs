@@ -28,6 +28,8 @@ pub(crate) enum Metric {
     Quarantined,
     /// Milliseconds from an event to its effect.
     Lag,
+    /// Invocations that could not start, crashed or timed out.
+    Crashes,
     Published,
     NotPublished,
     /// Events that a topic or an event bus has accepted.
@@ -68,6 +70,7 @@ impl Metric {
             Self::Retried => ["Transient", "Sum"],
             Self::Quarantined => ["Quarantined", "Sum"],
             Self::Lag => ["EventToCommitTime", "Maximum"],
+            Self::Crashes => ["Errors", "Sum"],
             Self::Published => ["Published", "Sum"],
             Self::NotPublished => ["Failed", "Sum"],
             Self::Accepted => ["Accepted", "Sum"],
@@ -165,13 +168,12 @@ fn queries<'a>(system: &'a System, outboxes: &'a [(&str, Routes)]) -> Vec<Query<
             )
         };
         queries.extend(metrics.iter().map(|&metric| Query { metric, of, namespace, dimension }));
+        let of_lambda = |metric| Query { metric, of, namespace: "AWS/Lambda", dimension: ["FunctionName", of] };
         if function.mappings.iter().any(|mapping| mapping.source.contains(":dynamodb:")) {
-            queries.push(Query {
-                metric: Metric::StreamLag,
-                of,
-                namespace: "AWS/Lambda",
-                dimension: ["FunctionName", of],
-            });
+            queries.push(of_lambda(Metric::StreamLag));
+        }
+        if !function.is_publisher() {
+            queries.push(of_lambda(Metric::Crashes));
         }
         for of in function.queues().map(|mapping| queue::name(&mapping.source)) {
             queries.push(Query {

@@ -1,9 +1,20 @@
 //! `oncebox status`.
 
+use oncebox_tests::Stack;
 use serde_json::json;
 
 use crate::support::fake::{FUNCTION, FakeAws};
-use crate::support::tool::Run;
+use crate::support::tool::{Run, Tool};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_that_cannot_start_is_named() {
+    let stack = Stack::start(&["--env", "billing:INBOX_WINDOW_DAYS=1"]).unwrap();
+    let tool = Tool::new(&stack, "status");
+    let message = stack.sqs.send_message().queue_url(stack.name(["queues", "billing"]));
+    let event = json!({"specversion": "1.0", "id": "1", "source": "shop", "type": "Other", "data": {}});
+    message.message_body(event.to_string()).send().await.unwrap();
+    stack.wait_for("the warning", async || tool.text(&["status"]).contains("billing cannot start")).await;
+}
 
 /// Only its owner can list the subscriptions of a topic.
 #[tokio::test(flavor = "multi_thread")]

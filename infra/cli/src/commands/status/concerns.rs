@@ -131,6 +131,11 @@ fn of_consumer(consumer: &Consumer, scope: &str) -> Vec<Concern> {
         let text = format!("{name} has a message that has waited for {}", wording::seconds(age));
         concerns.push(Concern::warning(name, "slow", text, format!("look for crashes and throttling of {name}")));
     }
+    if consumer.crashes && !consumer.is_paused && consumer.waiting + in_progress > 0 {
+        // Such a function logs no failed attempt, and SQS leaves its messages out of the queue's age.
+        let text = format!("{name} cannot start, crashes or times out, and its queue has messages");
+        concerns.push(Concern::warning(name, "crashing", text, format!("read the log of {}", consumer.function)));
+    }
     if *in_progress >= MAX_IN_FLIGHT / 2 {
         let text = format!("{name} has {in_progress} messages in flight; at {MAX_IN_FLIGHT}, SQS delivers no more");
         let next = format!("fix what {name} retries, or ask AWS to raise the quota of messages in flight");
@@ -198,6 +203,13 @@ mod tests {
         let with = |in_progress| health(Consumer { in_progress, ..Consumer::default() });
         assert!(with(59_999).concerns.is_empty());
         assert!(with(60_000).needs_attention() && with(60_000).concerns[0].text.contains("at 120000"));
+    }
+
+    #[test]
+    fn a_crash_is_a_warning_until_the_queue_is_empty() {
+        let with = |crashes, in_progress| health(Consumer { crashes, in_progress, ..Consumer::default() });
+        assert!(with(true, 0).concerns.is_empty() && with(false, 1).concerns.is_empty());
+        assert!(with(true, 1).concerns[0].state == "crashing" && !with(true, 1).needs_attention());
     }
 
     #[test]

@@ -51,6 +51,8 @@ pub(crate) struct Consumer {
     /// Messages that were applied, and that were duplicates, in the last hour, or `None` if the metrics could not be read.
     pub(crate) applied: Option<u64>,
     pub(crate) duplicates: Option<u64>,
+    /// Whether an invocation could not start, crashed or timed out in the last minute in which the function ran.
+    pub(crate) crashes: bool,
     pub(crate) waiting: usize,
     /// Messages that are being processed, or that wait for their next retry.
     pub(crate) in_progress: usize,

@@ -148,6 +148,8 @@ async fn consumer(
         actions = aws.gaps.note(audit::find(aws, table, function.owner()).await).unwrap_or_default();
     }
     let paused_by = actions.pop().filter(|last| last.name == "pause").map(|last| last.user);
+    // The newest value of the whole hour, because a message can be invisible for longer than a value counts as recent.
+    let crashes = metrics.and_then(|metrics| metrics.of(Metric::Crashes, &function.name).into_iter().flatten().last());
     Ok(Consumer {
         name: function.owner().to_owned(),
         queue: queue::name(arn).to_owned(),
@@ -155,6 +157,7 @@ async fn consumer(
         function: function.name.clone(),
         applied: metrics.map(|metrics| metrics.sum(Metric::Applied, &function.name)),
         duplicates: metrics.map(|metrics| metrics.sum(Metric::Duplicate, &function.name)),
+        crashes: crashes > Some(0.0),
         waiting: queue.waiting,
         in_progress: queue.in_flight,
         oldest_seconds: metrics.and_then(|metrics| metrics.latest(Metric::OldestMessage, queue::name(arn))),
