@@ -64,6 +64,12 @@ class Printed(unittest.TestCase):
             )
             self.assertIn(result, self.printed_until("OrderPlaced of 1"))
 
+    def test_a_filter_that_excludes_an_event_is_shown_once(self):
+        for expected in (1, 0):
+            self.aws["sns"].publish(TopicArn=self.names.topics["events"], Message=json.dumps({"type": "Shipped", "id": "1"}))
+            printed = self.printed_until("Shipped of 1")
+            self.assertEqual(printed.count('charge-order does not get Shipped, because its filter is {"event_type"'), expected, printed)
+
     def test_a_misspelled_parameter_of_an_application_is_refused(self):
         file = self.folder / "misspelled.yaml"
         file.write_text((STARTER / "template.yaml").read_text().replace("EventTypes:", "EventType:"))

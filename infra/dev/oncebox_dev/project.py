@@ -22,6 +22,7 @@ class Project:
     def __init__(self, aws: Clients, names: Names, decisions: Decisions) -> None:
         self._aws, self._names, self._decisions = aws, names, decisions
         self._lines_read: Counter[str] = Counter()
+        self._explained: set[str] = set()
         topics = {name: arn for name, arn in names.topics.items() if not arn.endswith(".fifo")}
         self._copies = {arn: subscribe_queue(aws, f"{names.stack}-{name}-copies", arn) for name, arn in topics.items()}
 
@@ -43,9 +44,13 @@ class Project:
             event_type, subject = event["type"], event.get("subject") or event["id"]
         except (ValueError, TypeError, KeyError):
             return  # not an event, but an alarm, for example
-        queues = list(self._subscribers(topic, body, attributes))
-        for queue in queues:
-            self._aws["sqs"].send_message(QueueUrl=queue, MessageBody=body)
+        queues = []
+        for consumer, queue, settings in self._subscriptions(topic):
+            if _matches_filter_policy({"attributes": settings}, attributes, body):
+                queues.append(queue)
+                self._aws["sqs"].send_message(QueueUrl=queue, MessageBody=body)
+            else:
+                self._explain_once(f"{consumer} does not get {event_type}, because its filter is {settings['FilterPolicy']}")
         if not queues:
             result = "was delivered to nobody, because no consumer in the template subscribes to its type"
         else:
@@ -53,14 +58,18 @@ class Project:
         print(f"{event_type} of {subject} {result}. The tables are now:")
         self._print_tables()
 
-    def _subscribers(self, topic: str, body: str, attributes: Json) -> Iterator[str]:
-        """Yields the queues that get this message from the topic."""
+    def _explain_once(self, text: str) -> None:
+        if text not in self._explained:
+            self._explained.add(text)
+            print(text)
+
+    def _subscriptions(self, topic: str) -> Iterator[tuple[str, str, Json]]:
+        """Yields the short name and the URL of each queue behind the topic, and the settings of its subscription."""
         sns = self._aws["sns"]
         for each in sns.list_subscriptions_by_topic(TopicArn=topic)["Subscriptions"]:
             settings = sns.get_subscription_attributes(SubscriptionArn=each["SubscriptionArn"])["Attributes"]
-            if _matches_filter_policy({"attributes": settings}, attributes, body):
-                name = each["Endpoint"].rpartition(":")[2]
-                yield from (url for url in self._names.queues.values() if url.endswith(f"/{name}"))
+            name = each["Endpoint"].rpartition(":")[2]
+            yield from ((short, url, settings) for short, url in self._names.queues.items() if url.endswith(f"/{name}"))
 
     def _become_empty(self, queues: list[str]) -> bool:
         deadline, quiet = time.monotonic() + RETRY_SECONDS, 0
