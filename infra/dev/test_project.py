@@ -70,6 +70,13 @@ class Printed(unittest.TestCase):
             printed = self.printed_until("Shipped of 1")
             self.assertEqual(printed.count('charge-order does not get Shipped, because its filter is {"event_type"'), expected, printed)
 
+    def test_the_record_of_a_replay_is_not_shown_as_a_message_in_quarantine(self):
+        for key in ("audit#replay", "charge-order#1"):
+            self.aws["dynamodb"].put_item(TableName=self.names.tables["quarantine"], Item={"pk": {"S": key}, "sk": {"S": "1"}})
+        self.aws["sns"].publish(TopicArn=self.names.topics["events"], Message=json.dumps({"type": "Paid", "id": "1"}))
+        printed = self.printed_until("Paid of 1")
+        self.assertEqual(["charge-order#1" in printed, "audit#" in printed], [True, False], printed)
+
     def test_a_misspelled_parameter_of_an_application_is_refused(self):
         file = self.folder / "misspelled.yaml"
         file.write_text((STARTER / "template.yaml").read_text().replace("EventTypes:", "EventType:"))

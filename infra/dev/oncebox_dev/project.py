@@ -83,7 +83,9 @@ class Project:
         for name in sorted(self._names.tables.keys() - {"inbox", "outbox"}):
             pages = self._aws["dynamodb"].get_paginator("scan").paginate(TableName=self._names.tables[name], ConsistentRead=True)
             for item in pages.search("Items"):
-                print(f"  {name}: {item_as_json(item)}")
+                # The tool records its actions in the quarantine table.
+                if name != "quarantine" or not item.get("pk", {}).get("S", "").startswith("audit#"):
+                    print(f"  {name}: {item_as_json(item)}")
         print(flush=True)
 
     def _print_problems(self) -> None:
