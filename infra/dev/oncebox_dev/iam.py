@@ -105,16 +105,18 @@ def _enforce(
         denial = original(key, action, service, region, re.sub(r".*:secret:(.*)-\w{6}$", r"\1", resource_arn), context)
     if not isinstance(denial, iam_evaluator.AuthError):
         caller = iam_evaluator.resolve_caller_identity(key)["userArn"].rpartition("/")[2]
-        _record(caller, action, resource_arn, denial and _remedy(denial, context))
+        _record(caller, action, resource_arn, denial and _remedy(denial, action, context))
     return denial
 
 
-def _remedy(denial: Any, context: Json) -> str:
+def _remedy(denial: Any, action: str, context: Json) -> str:
     if denial.decision == "Deny":
         return f"a policy of {'the resource' if denial.resource_policy_arn else 'its role'} denies it"
+    if action == "sqs:ReceiveMessage":
+        return "allow it in the policies of its role, or correct the parameter Role of consumer.yaml"
     # Only the owner of a row, because the rest of a key can be a customer's data.
     owners = sorted({key.partition("#")[0] + "#*" for key in context.get(LEADING_KEYS, []) if "#" in key})
-    return "allow it in the policies of its role" + (f", for the keys {json.dumps(owners)}" if owners else "")
+    return "allow it with this ARN in the policies of its role" + (f", for the keys {json.dumps(owners)}" if owners else "")
 
 
 def _condition_key(original: Original, key: str, context: Any) -> Any:

@@ -61,7 +61,7 @@ class Permissions(unittest.TestCase):
         self.assertEqual([row["pk"].partition("#")[0] for row in scan(self.system.aws, self.system.tables["inbox"])], ["order-api"])
 
     def test_a_function_needs_the_permission_to_read_its_queue(self):
-        self.assertIn("PaymentQueue", self.denial("payment", "sqs:ReceiveMessage"))
+        self.assertRegex(self.denial("payment", "sqs:ReceiveMessage"), "PaymentQueue.*the parameter Role")
 
     def test_a_topic_needs_the_permission_of_the_queue(self):
         self.assertIn("OrderProjectionQueue", self.denial("sns.amazonaws.com", "sqs:SendMessage"))
