@@ -80,7 +80,10 @@ class Products:
 
     def test_tool_finds_the_consumer(self):
         project = self.project()
-        project.run(documented(INSTALL, "cargo install", self.source) + " --debug --force")
+        # In a shared target folder, `cargo install --git` takes the build of an earlier commit for current.
+        for fingerprint in TARGET.glob("debug/.fingerprint/oncebox-*"):
+            shutil.rmtree(fingerprint)
+        self.assertIn("Compiling oncebox-cli", project.run(documented(INSTALL, "cargo install", self.source) + " --debug --force"))
         project.run("cargo build --all-targets")
         with project.start("make dev") as dev:
             as_operator = dev.wait_for(r"source \S+operator.sh\n")
