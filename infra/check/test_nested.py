@@ -48,6 +48,7 @@ class Nested(unittest.TestCase):
             (("template.yaml", "n: !Ref ChargeOrderFunction", "n: !GetAtt ChargeOrderFunction.Arn"), ("E9125", "ChargeOrder")),
             (("template.yaml", "!GetAtt Outbox.Outputs.Topic", "!Ref AlarmTopic"), ("E9125", "ChargeOrder")),
             (("template.yaml", "Outbox.Outputs.Topic", "Outbox.Outputs.Routes"), ("E9125", "ChargeOrder")),
+            (("template.yaml", "Outbox.Outputs.Topic", "Outbox.Outputs.Table"), ("E9125", "ChargeOrder")),
             (("template.yaml", "'Order#*'", "'*'"), ("E9111", "PlaceOrderFunction")),
             (("template.yaml", "NAMESPACE: !Ref AWS::StackName", "NAMESPACE: shop"), ("W9124", "ChargeOrder")),
             (("template.yaml", "oncebox/tables.yaml", "tables.yaml"), ("W9121", "Tables")),
@@ -158,6 +159,13 @@ class Nested(unittest.TestCase):
             self.assertEqual(self.rules(settings("REPLAY_WINDOW_DAYS: 30", f"INBOX_WINDOW_DAYS: {unknown}")), [], unknown)
             self.assertEqual(self.rules(settings(f"SNS_RETRY_DAYS: {unknown}", "INBOX_WINDOW_DAYS: 60")), [], unknown)
             self.assertEqual(self.rules(("NAME: charge-order", f"NAME: {unknown}")), [], unknown)
+
+    def test_a_value_from_ssm_is_unknown_wherever_it_stands(self):
+        parameters = "\nParameters:\n  Stored: { Type: String, Default: '{{resolve:ssm:/t}}' }\n  Empty: { Type: String, Default: '' }\n"
+        for right, start in (("Topic: !GetAtt Outbox.Outputs.Topic", "Topic"), ("EventTypes: OrderPlaced", "MaximumConcurrency")):
+            for value in ("!Sub '{{resolve:ssm:/${AWS::StackName}/t}}'", "!Sub '{{resolve:ssm:/t${Empty}}}'", "!Ref Stored"):
+                self.assertEqual(self.rules(("\nParameters:\n", parameters), (right, f"{start}: {value}")), [], value)
+        self.assertEqual(self.rules(("\nParameters:\n", parameters), ("!GetAtt Outbox.Outputs.Topic", "!Ref Empty")), [])
 
     def test_kept_rows_are_found_behind_a_topic_of_another_stack(self):
         topic = "arn:aws:sns:eu-central-1:123456789012:orders"

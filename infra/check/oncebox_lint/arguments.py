@@ -39,7 +39,9 @@ def _function(system: System, function: str, arguments: Json) -> Iterator[tuple[
 
 def _topic(system: System, arguments: Json) -> Iterator[tuple[str, str]]:
     remedy = "use the ARN of the topic with the events, such as !GetAtt Outbox.Outputs.Topic"
-    if system.is_a(system.name(arguments["Topic"]), "SNS::Topic") and arguments["Topic"] == arguments.get("AlarmTopic"):
+    resource, text = system.name(arguments["Topic"]), as_text(system.value(arguments["Topic"]))
+    if system.is_a(resource, "SNS::Topic") and arguments["Topic"] == arguments.get("AlarmTopic"):
         yield "Topic", f"this is the topic of the alarms, so the consumer gets no event; {remedy}"
-    elif not as_text(system.value(arguments["Topic"])).startswith(("arn:", "${")):
-        yield "Topic", f"this is no ARN; {remedy}"
+    # An optional consumer can have an empty default.
+    elif system.is_a(resource, *TABLES, "SQS::Queue") or (text and not text.startswith(("arn:", "${"))):
+        yield "Topic", f"this is not the ARN of a topic; {remedy}"

@@ -107,13 +107,11 @@ class System:
     def value(self, value: Any) -> Any:
         """The value with the defaults of its parameters. The default of a parameter from SSM is only the place of its value."""
         match value:
-            case str() if "{{resolve:" in value:
-                return UNKNOWN
             case {"Ref": str(name)} if "SSM::Parameter::Value" not in str(as_dict(self.parameters.get(name)).get("Type")):
-                return as_dict(self.parameters.get(name)).get("Default", value)
+                value = as_dict(self.parameters.get(name)).get("Default", value)
             case {"Fn::Sub": str(text)}:
-                return from_text(VARIABLE.sub(lambda found: as_text(self.value({"Ref": found[1]})), text))
-        return value
+                value = from_text(VARIABLE.sub(lambda found: as_text(self.value({"Ref": found[1]})), text))
+        return UNKNOWN if "{{resolve:" in as_text(value) else value
 
     def lacks(self, value: Any, text: str) -> bool:
         """Whether the value has no such text. `!If` has it if one of its branches does, and so has what only the deployment knows."""
