@@ -44,7 +44,8 @@ def replay_window(system: System) -> Problems:
         if delivery <= window < kept + delivery:
             yield (function, "Properties", "Environment", "Variables"), (
                 f"an outbox keeps events for {kept:g} days, so a replay can send some that are too old for the inbox of {function}, "
-                f"and they are quarantined; set REPLAY_WINDOW_DAYS to {kept:g} and INBOX_WINDOW_DAYS to at least {kept + delivery:g}"
+                f"and they are quarantined; set REPLAY_WINDOW_DAYS to {kept:g} and INBOX_WINDOW_DAYS to at least {kept + delivery:g}. "
+                "If it is already deployed like this, read docs/how-to/replay.md first"
             )
 
 

@@ -16,13 +16,17 @@ impl Doctor<'_> {
             let stated = consumer.retention();
             let needed = Retention { replay: u16::try_from(days).unwrap_or(u16::MAX), ..stated };
             if stated.check().is_ok() && needed.check().is_err() {
-                let window = needed.max_redelivery_days();
+                // A larger inbox window is no safe remedy here, because the keys of rows that exist keep their expiry.
+                let covered = u32::from(stated.inbox) - stated.max_redelivery_days();
                 self.report(
                     "replay-window",
                     consumer.owner(),
                     format!("the outbox {outbox} keeps events for {days} days, which its inbox window does not cover"),
                     "a replay can send events that are too old for the inbox, and they are quarantined",
-                    format!("set REPLAY_WINDOW_DAYS to {days} and INBOX_WINDOW_DAYS to at least {window}"),
+                    format!(
+                        "set REPLAY_WINDOW_DAYS to {covered}, and replay no older event; before you increase \
+                         INBOX_WINDOW_DAYS instead, read docs/how-to/replay.md"
+                    ),
                 );
             }
         }

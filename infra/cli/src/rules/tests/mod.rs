@@ -126,6 +126,12 @@ fn a_suggested_command_names_the_system() {
 }
 
 #[test]
+fn the_remedy_for_rows_that_are_already_kept_leaves_the_inbox_window_as_it_is() {
+    let findings = run(&Changed(&json!({"outbox.keep_days": 365})).facts());
+    assert!(findings[0].fix.starts_with("set REPLAY_WINDOW_DAYS to 9, and replay no older event"), "{findings:?}");
+}
+
+#[test]
 fn a_key_needs_permissions_for_sns() {
     let mut facts = good();
     facts.queues.get_mut(QUEUE).unwrap().kms_key = Some("alias/own".into());
