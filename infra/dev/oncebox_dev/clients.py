@@ -27,7 +27,10 @@ def clients(endpoint: str | None = None) -> Clients:
 
     def config(service: str) -> Config:
         attempts = 1 if service == "lambda" else 3  # a second invocation would be a second order
-        return Config(retries={"total_max_attempts": attempts}, read_timeout=120, max_pool_connections=32, proxies={} if endpoint else None)
+        usual = Config(retries={"total_max_attempts": attempts}, read_timeout=120, max_pool_connections=32)
+        # Hashing the functions' packages would be a large part of each deployment.
+        local = Config(proxies={}, request_checksum_calculation="when_required", s3={"payload_signing_enabled": False})
+        return usual.merge(local) if endpoint else usual
 
     return {service: session.client(service, endpoint_url=endpoint, config=config(service)) for service in SERVICES}
 
