@@ -43,11 +43,13 @@ test-tools: .local/nextest examples browser $(CDK_TEMPLATE)
 	$(VENV) emulator cargo-lambda sam
 
 test: test-tools build ## run every test
-	$(NEXTEST) nextest run --workspace --all-targets $(FEATURES)
-	@# Each of these uses about one core.
-	echo test-demo test-guides test-scripts | xargs -n 1 -P 2 $(MAKE)
+	@# Two at a time, because each of them often waits.
+	echo test-rust test-guides test-scripts test-demo | xargs -n 1 -P 2 $(MAKE)
 
-.PHONY: test-demo test-guides test-scripts
+.PHONY: test-rust test-demo test-guides test-scripts
+test-rust:
+	$(NEXTEST) nextest run --workspace --all-targets $(FEATURES)
+
 test-demo:
 	cd infra/local && ../../.local/emulator/bin/python -m tests.demo_test
 
