@@ -22,8 +22,9 @@ def _function(system: System, function: str, arguments: Json) -> Iterator[tuple[
         yield "Function", f"the log group and the alarms need the function's name, not its ARN; use !Ref {function}"
     stated = system.value(arguments["Name"])
     own = system.value(settings.get("CONSUMER_NAME"))
-    has_that_name = system.value(system.properties({"Ref": function}).get("FunctionName")) == stated
-    if isinstance(stated, str) and (own != stated if isinstance(own, str) else own is None and not has_that_name):
+    is_other = isinstance(own, str) and own != stated
+    is_missing = own is None and system.value(system.properties({"Ref": function}).get("FunctionName")) != stated
+    if isinstance(stated, str) and (is_other or is_missing):
         yield "Name", (
             f"this queue and its alarms are for {stated}, but {function} reads it, whose CONSUMER_NAME is {own or 'not set'}; set "
             f"Function and Role to those of {stated}, or give the function this CONSUMER_NAME"

@@ -31,7 +31,7 @@ def publisher_settings(system: System) -> Problems:
             if len(relays) == 1 and _words(system, relay) != _words(system, other):
                 yield path, f"ROUTES differs from that of {relay}, so an event's destinations depend on who publishes it; use one value"
         for relay, other in itertools.combinations(relays, 2):
-            names = [re.findall(r'"([^"]+)"\s*:\s*\[', _routes(system, each)) for each in (relay, other)]
+            names = [re.findall(r'"([^"]+)"\s*:\s*\[', routes_of(system, each)) for each in (relay, other)]
             if any(f"{a}/".startswith(f"{b}/") or b.startswith(f"{a}/") for a, b in itertools.product(*names)):
                 yield (other, "Properties", "Environment", "Variables"), (
                     f"{relay} has ROUTES for the same events, and the first relay that publishes an event deletes its row; give each "
@@ -65,10 +65,10 @@ def _relays_by_outbox(system: System) -> dict[str, list[str]]:
     return {outbox: [relay for relay, table in relays.items() if table == outbox] for outbox in outboxes}
 
 
-def _routes(system: System, function: str) -> str:
+def routes_of(system: System, function: str) -> str:
     return as_text(system.value(system.settings(function).get("ROUTES")))
 
 
 def _words(system: System, function: str) -> list[str]:
     """The routes without their spaces and order."""
-    return sorted(re.findall(r"[\w*]+", _routes(system, function)))
+    return sorted(re.findall(r"[\w*]+", routes_of(system, function)))

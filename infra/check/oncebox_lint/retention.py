@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from .nested import VARIABLE, as_text
+from .publishers import routes_of
 from .queues import DAY, DEFAULT_RETENTION, QUEUE_RETENTION_DAYS
 from .rule import Problems, rule
 from .system import System
@@ -50,7 +51,7 @@ def replay_window(system: System) -> Problems:
 
 
 def _days(system: System, function: str, setting: str, default: float) -> float:
-    """A value that only the deployment knows is NaN, which passes every comparison. An empty one is not set."""
+    """An empty setting has its default. One that only the deployment knows is NaN, so that no rule reports it."""
     value = system.value(system.settings(function).get(setting, ""))
     days = system.number(default if value == "" else value)
     return math.nan if days is None else days
@@ -81,7 +82,7 @@ def _relays_to(system: System, queue: str) -> Iterator[str]:
         if any(system.name(as_dict(each).get("Arn")) == queue for each in as_list(bus_rule.get("Targets"))):
             sources.append(bus_rule.get("EventBusName"))
     for relay in system.relays():
-        routes = as_text(system.value(system.settings(relay.function).get("ROUTES")))
+        routes = routes_of(system, relay.function)
         names = {each.partition(".")[0] for each in VARIABLE.findall(routes)}
         if any(system.name(each) in names or f'"{as_text(system.value(each))}"' in routes for each in sources):
             yield relay.function

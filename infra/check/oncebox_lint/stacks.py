@@ -21,7 +21,8 @@ def nested_templates(system: System) -> Problems:
 @rule("E9127", "A nested stack must have the parameters and outputs that its parent uses")
 def nested_interfaces(system: System) -> Problems:
     for stack in system.interfaces():
-        for resource, problem in (*_outputs(stack), *((stack.name, each) for each in _parameters(system, stack))):
+        problems = [*_outputs(stack)] + [(stack.name, each) for each in _parameters(system, stack)]
+        for resource, problem in problems:
             yield (stack.prefix + resource, "Properties"), f"the deployment would fail, because {problem}"
 
 

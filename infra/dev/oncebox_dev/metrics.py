@@ -20,7 +20,7 @@ def install() -> None:
         name = function.get("config", function)["FunctionName"]
         count(name, (time.monotonic() - start) * 1000, bool(result.get("error")), bool(result.get("throttle")))
         for line in (each for each in (result.get("log") or "").splitlines() if '"_aws"' in each):
-            with suppress(ValueError, LookupError, TypeError):  # CloudWatch too takes a line of another form for text
+            with suppress(ValueError, LookupError, TypeError):  # CloudWatch ignores a malformed line too
                 _record(json.loads(line))
         return result
 
