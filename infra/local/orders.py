@@ -15,6 +15,7 @@ PRICES = {f"sku-{number:02}": 125 + 100 * number for number in range(SKUS)} | {G
 OPENING_BALANCE_CENTS = 1_000_000
 REQUEST = json.loads((ROOT / "events" / "samples" / "http-post-order.json").read_text())
 CLIENT = f"iam:{REQUEST['requestContext']['authorizer']['iam']['userArn']}"  # who places the orders
+SEND_AGAIN = (409, 503, 504)  # the statuses with which the API asks for the same request again
 
 
 def plan(count: int) -> list[dict]:
@@ -70,7 +71,8 @@ def place(system, order: dict) -> str:
     """Returns the id of the accepted order."""
     headers = REQUEST["headers"] | {"idempotency-key": order["account_id"]}  # each order has an account of its own
     request = REQUEST | {"headers": headers, "body": json.dumps(order)}
-    response = retried(lambda: invoke(system.aws, system.functions["order-api"], request))
+    api = system.functions["order-api"]
+    response = retried(lambda: invoke(system.aws, api, request), lambda response: response["statusCode"] not in SEND_AGAIN)
     if response["statusCode"] != 201:
         raise RuntimeError(f"{order}: {response['statusCode']} {response.get('body')}")
     return json.loads(response["body"])["order_id"]

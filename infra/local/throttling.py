@@ -13,11 +13,12 @@ DELAYS_SECONDS = (0.2, 0.5, 1, 2, *[5] * 24)
 BUSY = (429, 500, 503)
 
 
-def retried(call: Callable[[], T]) -> T:
-    """Returns the result of a call that is safe to repeat, and waits for up to two minutes while it is throttled."""
+def retried(call: Callable[[], T], is_final: Callable[[T], bool] = lambda _: True) -> T:
+    """Returns the result of a call that is safe to repeat. Waits for up to two minutes while it is throttled or its result is not final."""
     for delay in DELAYS_SECONDS:
         try:
-            return call()
+            if is_final(result := call()):
+                return result
         except (ClientError, HTTPError) as error:
             status = error.code if isinstance(error, HTTPError) else error.response["ResponseMetadata"]["HTTPStatusCode"]
             if status not in BUSY:

@@ -1,4 +1,4 @@
-"""The demo runs in an account whose functions are throttled."""
+"""The demo runs in an account whose functions are throttled, and on a slow machine."""
 
 import io
 import json
@@ -16,6 +16,10 @@ def refused(status):
     return ClientError({"ResponseMetadata": {"HTTPStatusCode": status}}, "Invoke")
 
 
+def response(status):
+    return {"Payload": io.BytesIO(json.dumps({"statusCode": status, "body": '{"order_id": "o-1"}'}).encode())}
+
+
 def place(invoke):
     system = SimpleNamespace(aws={"lambda": SimpleNamespace(invoke=invoke)}, functions={"order-api": "api"})
     return orders.place(system, orders.plan(10)[0])
@@ -24,10 +28,16 @@ def place(invoke):
 @patch("time.sleep", Mock())
 class Throttling(unittest.TestCase):
     def test_an_order_is_sent_again_with_the_same_idempotency_key(self):
-        placed = json.dumps({"statusCode": 201, "body": '{"order_id": "o-1"}'}).encode()
-        invoke = Mock(side_effect=[refused(429), {"Payload": io.BytesIO(placed)}])
-        self.assertEqual(place(invoke), "o-1")
-        self.assertEqual(*invoke.call_args_list)
+        for failure in (refused(429), response(409), response(503), response(504)):
+            invoke = Mock(side_effect=[failure, response(201)])
+            self.assertEqual(place(invoke), "o-1")
+            self.assertEqual(*invoke.call_args_list)
+
+    def test_an_order_that_the_api_does_not_accept_fails_with_its_status(self):
+        for status, calls in ((504, 29), (422, 1), (500, 1)):
+            invoke = Mock(side_effect=[response(status) for _ in range(calls)])
+            self.assertRaisesRegex(RuntimeError, f"account-0000.*: {status} ", place, invoke)
+            self.assertEqual(invoke.call_count, calls)
 
     def test_retries_end_and_other_errors_get_none(self):
         for status, calls in ((429, 29), (403, 1)):
