@@ -107,6 +107,13 @@ impl Stack {
         denials.into_iter().skip(taken).map(str::to_owned).collect()
     }
 
+    /// Returns how many of the crashes and panics in `FAULTS` have happened, in all functions.
+    #[must_use]
+    pub fn faults(&self) -> usize {
+        let log = self.names.get("log").and_then(Value::as_str).unwrap_or_default();
+        Path::new(log).with_file_name("faults").read_dir().map_or(0, Iterator::count)
+    }
+
     fn assert_nothing_denied(&self) {
         let denials = self.take_denials();
         for denial in &denials {
@@ -146,12 +153,27 @@ impl Stack {
         Ok(())
     }
 
-    /// Sends `POST /orders` as API Gateway does, and returns status and body.
+    /// Sends a request to `order-api` as a client does: up to 100 times, while the status asks for it again.
+    ///
+    /// # Errors
+    /// Returns an error if the emulator does not respond with JSON.
+    pub async fn request(&self, request: &Value) -> Result<Value, reqwest::Error> {
+        for _ in 1..100 {
+            let response = self.invoke("order-api", request).await?;
+            if !matches!(response.get("statusCode").and_then(Value::as_u64), Some(409 | 503 | 504)) {
+                return Ok(response);
+            }
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        self.invoke("order-api", request).await
+    }
+
+    /// Sends `POST /orders` as API Gateway does, and returns status and body. The status is 0 after a crash.
     ///
     /// # Errors
     /// Returns an error if the emulator does not respond with JSON.
     pub async fn post_order(&self, order: &Value) -> Result<(u64, Value), reqwest::Error> {
-        let response = self.invoke("order-api", &http_event("POST", "/orders", &order.to_string())).await?;
+        let response = self.request(&http_event("POST", "/orders", &order.to_string())).await?;
         let status = response.get("statusCode").and_then(Value::as_u64).unwrap_or_default();
         let body = response.get("body").and_then(Value::as_str).and_then(|body| serde_json::from_str(body).ok());
         Ok((status, body.unwrap_or_default()))

@@ -13,7 +13,7 @@ use oncebox::dynamodb::Database;
 use oncebox::event::Emit;
 use oncebox::outbox::{Destination, Outbox, Routes, Transaction};
 use oncebox::relay::{OutboundMessage, PublishError, Publisher};
-use oncebox_testing::number;
+use oncebox_testing::{number, text};
 use oncebox_tests::Stack;
 use order_events::{OrderLine, OrderPlaced};
 
@@ -21,27 +21,34 @@ use crate::orders::{create_account_and_stock, entries, order};
 
 #[tokio::test]
 async fn crashes_while_producers_publish_lose_no_event_and_apply_none_twice() {
-    const ORDERS: i64 = 9;
+    const STOCK: i64 = 100;
     // Each at its first chance, because a producer publishes only after a quick commit.
     let crashes = "FAULTS=producer-before-publish:1:1,producer-after-publish:1:1,producer-after-delete:1:1";
     let variables = ["order-api", "inventory"]
         .map(|function| [format!("--env={function}:PUBLISH_DIRECTLY=on"), format!("--env={function}:{crashes}")]);
     let stack = Stack::start(&variables.iter().flatten().map(String::as_str).collect::<Vec<_>>()).unwrap();
     create_account_and_stock(&stack).await;
-    let mut failed = 0;
-    for _ in 0..ORDERS {
-        failed += i32::from(stack.post_order(&order("pen", 1)).await.unwrap().0 != 201);
+    let stock = stack.dynamo.update_item().table_name(stack.name(["tables", "stock"])).key("sku", text("pen"));
+    let stock = stock.update_expression("SET available = :all").expression_attribute_values(":all", number(STOCK));
+    stock.send().await.unwrap();
+
+    // A busy machine has few quick commits, so it needs more orders.
+    let mut orders = 0;
+    while stack.faults() < 6 {
+        assert!(orders < STOCK, "the functions crashed at only {} of 6 points", stack.faults());
+        let (status, placed) = stack.post_order(&order("pen", 1)).await.unwrap();
+        assert!(matches!(status, 201 | 0), "{placed}");
+        orders += 1;
+        let is_done = async || {
+            let status = stack.items("order-status").await;
+            let reserved = status.iter().filter(|order| order["status"].as_s().unwrap() == "RESERVED").count();
+            i64::try_from(reserved) == Ok(orders) && stack.items("outbox").await.is_empty()
+        };
+        stack.wait_for(&format!("{orders} reserved orders"), is_done).await;
     }
-    assert_eq!(failed, 3, "order-api did not crash at every point");
-    let is_done = async || {
-        let status = stack.items("order-status").await;
-        let reserved = status.iter().filter(|order| order["status"].as_s().unwrap() == "RESERVED").count();
-        reserved == 9 && stack.items("outbox").await.is_empty()
-    };
-    stack.wait_for("9 reserved orders", is_done).await;
-    stack.wait_for("9 charges", async || entries(&stack, "accounts").await == ORDERS).await;
-    assert_eq!(stack.item("accounts", ["account_id", "a-1"]).await["balance_cents"], number(10_000 - 500 * ORDERS));
-    assert_eq!(stack.item("stock", ["sku", "pen"]).await["available"], number(10 - ORDERS));
+    stack.wait_for("a charge for each order", async || entries(&stack, "accounts").await == orders).await;
+    assert_eq!(stack.item("accounts", ["account_id", "a-1"]).await["balance_cents"], number(10_000 - 500 * orders));
+    assert_eq!(stack.item("stock", ["sku", "pen"]).await["available"], number(STOCK - orders));
 }
 
 /// Notes when it is called, which is right after the commit.

@@ -1,25 +1,11 @@
 //! Concurrent requests with one `Idempotency-Key`.
 
-use std::time::Duration;
-
-use futures::future::join_all;
+use futures::future::try_join_all;
 use oncebox_testing::{number, text};
 use oncebox_tests::{CLIENT, Stack, http_event};
 use serde_json::{Value, json};
 
 use crate::orders::{create_account_and_stock, entries, order};
-
-/// Repeats the request while its status is 409 or 504, as a client does.
-async fn send(stack: &Stack, request: &Value) -> Value {
-    for _ in 0..20 {
-        let response = stack.invoke("order-api", request).await.unwrap();
-        if response["statusCode"] != 409 && response["statusCode"] != 504 {
-            return response;
-        }
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-    panic!("the status was 409 or 504 in 20 attempts");
-}
 
 fn signed_by(user: &str, mut request: Value) -> Value {
     request["requestContext"]["authorizer"] = json!({ "iam": { "userArn": user } });
@@ -38,7 +24,7 @@ async fn two_different_orders_with_one_key_place_only_one() {
     create_account_and_stock(&stack).await;
     let shop = CLIENT;
     let requests = [post(1, shop), post(2, shop)];
-    let responses = join_all((0..20).map(|index| send(&stack, &requests[index % 2]))).await;
+    let responses = try_join_all((0..20).map(|index| stack.request(&requests[index % 2]))).await.unwrap();
     let placed = usize::from(responses[0]["statusCode"] != 201);
     for (index, response) in responses.iter().enumerate() {
         let expected = if index % 2 == placed { 201 } else { 422 };
@@ -53,7 +39,7 @@ async fn two_different_orders_with_one_key_place_only_one() {
 
     for (user, status) in [(shop, 200), ("arn:aws:iam::1:user/other", 404)] {
         let location = responses[placed]["headers"]["location"].as_str().unwrap();
-        let response = stack.invoke("order-api", &signed_by(user, http_event("GET", location, ""))).await.unwrap();
+        let response = stack.request(&signed_by(user, http_event("GET", location, ""))).await.unwrap();
         assert_eq!(response["statusCode"], status, "{user}");
     }
 }
@@ -63,7 +49,7 @@ async fn fifty_equal_requests_get_the_response_of_one_order() {
     let stack = Stack::start(&[]).unwrap();
     create_account_and_stock(&stack).await;
     let request = post(1, CLIENT);
-    let responses = join_all((0..50).map(|_| send(&stack, &request))).await;
+    let responses = try_join_all((0..50).map(|_| stack.request(&request))).await.unwrap();
     for response in &responses {
         assert_eq!((&response["statusCode"], &response["body"]), (&json!(201), &responses[0]["body"]), "{response}");
         assert_eq!(response["headers"], responses[0]["headers"]);
@@ -78,7 +64,7 @@ async fn fifty_equal_requests_get_the_response_of_one_order() {
     let account = stack.dynamo.update_item().table_name(stack.name(["tables", "accounts"]));
     let account = account.key("account_id", text("a-1")).update_expression("SET owned_by = :owner");
     account.expression_attribute_values(":owner", owner).send().await.unwrap();
-    let other = stack.invoke("order-api", &post(1, other_client)).await.unwrap();
+    let other = stack.request(&post(1, other_client)).await.unwrap();
     assert_eq!(other["statusCode"], 201);
     assert_ne!(other["body"], responses[0]["body"]);
     stack.wait_for("2 charges", async || entries(&stack, "accounts").await == 2).await;

@@ -51,7 +51,7 @@ async fn an_order_is_charged_and_reserved_once_and_a_rejected_order_is_refunded(
     stack.wait_for("an empty outbox", async || stack.items("outbox").await.is_empty()).await;
     assert_eq!(stack.item("accounts", ["account_id", "a-1"]).await["balance_cents"], number(8_500));
     assert_eq!(stack.item("stock", ["sku", "pen"]).await["available"], number(7));
-    let response = stack.invoke("order-api", &http_event("GET", &format!("/orders/{order_id}"), "")).await.unwrap();
+    let response = stack.request(&http_event("GET", &format!("/orders/{order_id}"), "")).await.unwrap();
     let shown: Value = serde_json::from_str(response["body"].as_str().unwrap()).unwrap();
     assert_eq!((&shown["status"], &shown["quantity"]), (&json!("RESERVED"), &json!(3)));
 }
@@ -71,7 +71,7 @@ async fn an_invalid_request_gets_a_problem_and_writes_nothing() {
     for (method, path, status) in
         [("GET", "/orders/none", 404), ("GET", "/", 404), ("DELETE", "/orders/1", 405), ("GET", "/orders", 405)]
     {
-        let response = stack.invoke("order-api", &http_event(method, path, "")).await.unwrap();
+        let response = stack.request(&http_event(method, path, "")).await.unwrap();
         assert_eq!(response["statusCode"], status, "{method} {path}");
         let headers = response["headers"].to_string() + &response["multiValueHeaders"].to_string();
         assert!(headers.contains("application/problem+json"), "{response}");
@@ -90,7 +90,7 @@ async fn nobody_can_charge_the_account_of_another_client_or_choose_the_price() {
     let mut unsigned = http_event("POST", "/orders", &order("pen", 1).to_string());
     unsigned["requestContext"]["authorizer"] = json!(null);
     for (request, status) in [(thief, 422), (http_event("POST", "/orders", &cheap.to_string()), 422), (unsigned, 500)] {
-        let response = stack.invoke("order-api", &request).await.unwrap();
+        let response = stack.request(&request).await.unwrap();
         assert_eq!(response["statusCode"], status, "{response}");
     }
     assert!(stack.items("orders").await.is_empty() && stack.items("outbox").await.is_empty());
