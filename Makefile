@@ -43,13 +43,11 @@ test-tools: .local/nextest examples browser $(CDK_TEMPLATE)
 	$(VENV) emulator cargo-lambda sam
 
 test: test-tools build ## run every test
-	@# Two at a time, because each of them often waits.
-	echo test-rust test-guides test-scripts test-demo | xargs -n 1 -P 2 $(MAKE)
-
-.PHONY: test-rust test-demo test-guides test-scripts
-test-rust:
 	$(NEXTEST) nextest run --workspace --all-targets $(FEATURES)
+	@# Not beside nextest, because functions time out when too many emulators share two cores.
+	echo test-demo test-guides test-scripts | xargs -n 1 -P 2 $(MAKE)
 
+.PHONY: test-demo test-guides test-scripts
 test-demo:
 	cd infra/local && ../../.local/emulator/bin/python -m tests.demo_test
 
