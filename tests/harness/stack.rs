@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use aws_sdk_dynamodb::Client as Dynamo;
 use aws_sdk_dynamodb::config::Region;
 use aws_sdk_sqs::Client as Sqs;
+use aws_sdk_sqs::types::QueueAttributeName::{ApproximateNumberOfMessages, ApproximateNumberOfMessagesNotVisible};
 use oncebox::dynamodb::Item;
 use oncebox_testing::text;
 use serde_json::{Value, json};
@@ -190,6 +191,20 @@ impl Stack {
     pub async fn items(&self, table: &str) -> Vec<Item> {
         let scan = self.dynamo.scan().table_name(self.name(["tables", table])).consistent_read(true);
         scan.send().await.ok().and_then(|response| response.items).unwrap_or_default()
+    }
+
+    /// Returns how many messages the queue of a consumer has, waiting or in flight, or `None` if SQS does not respond.
+    pub async fn messages(&self, consumer: &str) -> Option<u32> {
+        let counts = [ApproximateNumberOfMessages, ApproximateNumberOfMessagesNotVisible];
+        let request = self.sqs.get_queue_attributes().queue_url(self.name(["queues", consumer]));
+        let attributes = request.set_attribute_names(Some(counts.into())).send().await.ok()?.attributes?;
+        attributes.values().map(|count| count.parse::<u32>().ok()).sum()
+    }
+
+    /// Waits until a consumer has acknowledged every message, also those that are delivered again after a crash.
+    pub async fn wait_for_empty_queue(&self, consumer: &str) {
+        self.wait_for(&format!("an empty queue of {consumer}"), async || self.messages(consumer).await == Some(0))
+            .await;
     }
 
     /// Waits until `condition` is true.

@@ -17,7 +17,7 @@ use oncebox_testing::{number, text};
 use oncebox_tests::Stack;
 use order_events::{OrderLine, OrderPlaced};
 
-use crate::orders::{create_account_and_stock, entries, order};
+use crate::orders::{create_account_and_stock, order};
 
 #[tokio::test]
 async fn crashes_while_producers_publish_lose_no_event_and_apply_none_twice() {
@@ -27,6 +27,8 @@ async fn crashes_while_producers_publish_lose_no_event_and_apply_none_twice() {
     let variables = ["order-api", "inventory"]
         .map(|function| [format!("--env={function}:PUBLISH_DIRECTLY=on"), format!("--env={function}:{crashes}")]);
     let stack = Stack::start(&variables.iter().flatten().map(String::as_str).collect::<Vec<_>>()).unwrap();
+    // Its provider does not exist, and its retries would slow the commits.
+    stack.enable_event_sources("payment", false).await.unwrap();
     create_account_and_stock(&stack).await;
     let stock = stack.dynamo.update_item().table_name(stack.name(["tables", "stock"])).key("sku", text("pen"));
     let stock = stock.update_expression("SET available = :all").expression_attribute_values(":all", number(STOCK));
@@ -46,7 +48,8 @@ async fn crashes_while_producers_publish_lose_no_event_and_apply_none_twice() {
         };
         stack.wait_for(&format!("{orders} reserved orders"), is_done).await;
     }
-    stack.wait_for("a charge for each order", async || entries(&stack, "accounts").await == orders).await;
+    stack.wait_for_empty_queue("billing").await;
+    stack.wait_for_empty_queue("inventory").await;
     assert_eq!(stack.item("accounts", ["account_id", "a-1"]).await["balance_cents"], number(10_000 - 500 * orders));
     assert_eq!(stack.item("stock", ["sku", "pen"]).await["available"], number(STOCK - orders));
 }

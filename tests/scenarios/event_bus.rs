@@ -49,17 +49,8 @@ async fn an_event_that_a_bus_delivers_twice_is_applied_once() {
 
     let (status, placed) = stack.post_order(&order("pen", 1)).await.unwrap();
     assert_eq!(status, 201, "{placed}");
-    let messages = async |queue| {
-        use aws_sdk_sqs::types::QueueAttributeName::{
-            ApproximateNumberOfMessages, ApproximateNumberOfMessagesNotVisible,
-        };
-        let counts = [ApproximateNumberOfMessages, ApproximateNumberOfMessagesNotVisible];
-        let request = stack.sqs.get_queue_attributes().queue_url(queue).set_attribute_names(Some(counts.into()));
-        let attributes = request.send().await.unwrap().attributes.unwrap();
-        attributes.values().map(|count| count.parse::<u32>().unwrap()).sum::<u32>()
-    };
-    stack.wait_for("two copies", async || messages(copies).await == 2).await;
-    stack.wait_for("an empty queue", async || messages(billing).await == 0).await;
+    stack.wait_for("two copies", async || stack.messages("inventory").await >= Some(2)).await;
+    stack.wait_for_empty_queue("billing").await;
     assert_eq!(entries(&stack, "accounts").await, 1);
     assert_eq!(stack.item("accounts", ["account_id", "a-1"]).await["balance_cents"], number(9_500));
     assert!(stack.items("quarantine").await.is_empty());

@@ -40,7 +40,7 @@ async fn a_panic_or_a_crash_after_the_commit_charges_nobody_twice() {
     let stack = Stack::start(&["--env", faults]).unwrap();
     create_account_and_stock(&stack).await;
     send(&stack, (1..=20).map(order_placed)).await;
-    stack.wait_for("20 charges", async || entries(&stack, "accounts").await == 20).await;
+    stack.wait_for_empty_queue("billing").await;
     assert_eq!(stack.item("accounts", ["account_id", "a-1"]).await["balance_cents"], number(10_000 - 20 * 100));
     assert_eq!(stack.items("inbox").await.len(), 20);
 }

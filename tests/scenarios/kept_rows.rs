@@ -9,11 +9,12 @@ use oncebox_testing::{MemoryPublisher, SqsBatch};
 use oncebox_tests::Stack;
 use serde_json::{Value, json};
 
-use crate::orders::{create_account_and_stock, entries, order, wait_for_status};
+use crate::orders::{LONG_TIMEOUT, create_account_and_stock, entries, order, wait_for_status};
 
 #[tokio::test]
 async fn kept_rows_expire_after_publication_and_a_replay_applies_nothing_twice() {
-    let stack = Stack::start(&["--parameter", "OutboxKeepDays=7", "--parameter", "SweepAfterSeconds=0"]).unwrap();
+    let stack =
+        Stack::start(&["--parameter=OutboxKeepDays=7", "--parameter=SweepAfterSeconds=0", LONG_TIMEOUT]).unwrap();
     create_account_and_stock(&stack).await;
     // Without the stream, the sweeper publishes the unpublished rows that it finds by their index.
     stack.enable_event_sources("outbox-relay", false).await.unwrap();
@@ -50,7 +51,7 @@ async fn kept_rows_expire_after_publication_and_a_replay_applies_nothing_twice()
 
 #[tokio::test]
 async fn events_of_a_consumer_are_published_even_if_its_message_is_never_acknowledged() {
-    let stack = Stack::start(&[]).unwrap();
+    let stack = Stack::start(&[LONG_TIMEOUT]).unwrap();
     create_account_and_stock(&stack).await;
     // The test delivers the message itself and ignores the response.
     stack.enable_event_sources("inventory", false).await.unwrap();

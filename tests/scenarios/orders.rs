@@ -4,6 +4,9 @@ use oncebox_testing::{item, number, text};
 use oncebox_tests::{CLIENT, Stack, http_event};
 use serde_json::{Value, json};
 
+/// For a test that invokes a consumer itself, because nothing delivers its message again after a timeout.
+pub(crate) const LONG_TIMEOUT: &str = "--parameter=FunctionTimeoutSeconds=30";
+
 pub(crate) async fn create_account_and_stock(stack: &Stack) {
     let account = item([
         ("account_id", text("a-1")),

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
-use aws_sdk_sqs::types::QueueAttributeName::{ApproximateNumberOfMessages, ApproximateNumberOfMessagesNotVisible};
 use oncebox_tests::{Stack, functions_folder};
 use serde_json::{Value, json};
 
@@ -13,14 +12,8 @@ const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 /// Lets the consumer empty its queue, pauses it, and returns its sums.
 async fn consume(stack: &Stack) -> Value {
-    let is_empty = async || {
-        let request = stack.sqs.get_queue_attributes().queue_url(stack.name(["queues", "credits"]));
-        let counts = vec![ApproximateNumberOfMessages, ApproximateNumberOfMessagesNotVisible];
-        let counts = request.set_attribute_names(Some(counts)).send().await.unwrap().attributes.unwrap();
-        counts.values().all(|count| count == "0")
-    };
     stack.enable_event_sources("credits", true).await.unwrap();
-    stack.wait_for("an empty queue", is_empty).await;
+    stack.wait_for_empty_queue("credits").await;
     stack.enable_event_sources("credits", false).await.unwrap();
     let items = stack.items("app").await;
     let sums = items.iter().filter_map(|item| Some((item["PK"].as_s().ok()?, item.get("amount")?.as_n().ok()?)));
