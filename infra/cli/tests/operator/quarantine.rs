@@ -30,17 +30,22 @@ async fn each_case_is_explained_and_repaired_with_two_commands() {
     wait_for(&tool, "applied", "billing applied").await;
     wait_for(&tool, "rejected", "billing quarantined").await;
     wait_for(&tool, "unknown", "notification quarantined").await;
-    assert_eq!(tool.json(&["trace", "applied"]).0, 0, "{}", tool.text(&["trace", "applied"]));
+    stack.wait_for("a trace without problems", async || tool.json(&["trace", "applied"]).0 == 0).await;
     let explained = tool.text(&["trace", "rejected"]);
     assert!(explained.contains("permanent: the account does not exist"), "{explained}");
     assert!(explained.contains("oncebox quarantine redrive rejected --consumer billing"), "{explained}");
     // The payment provider does not exist, so the next event of the order is retried.
     wait_for(&tool, "order-applied", "payment failed").await;
-    let (_, system) = tool.json(&["status"]);
-    let payment = system["consumers"].as_array().unwrap().iter().find(|one| one["name"] == "payment").unwrap();
-    let retried = payment["retrying"]["event_id"].as_str().unwrap();
-    assert!(tool.steps(retried).contains(&"payment failed".to_owned()), "{payment}");
-    assert!(tool.text(&["status"]).contains(&format!("oncebox trace {retried}")));
+    // The status names the event that failed last, and the events of two orders take turns.
+    let names_a_retried_event = async || {
+        let (_, system) = tool.json(&["status"]);
+        let payment = system["consumers"].as_array().unwrap().iter().find(|one| one["name"] == "payment").unwrap();
+        payment["retrying"]["event_id"].as_str().is_some_and(|retried| {
+            tool.text(&["status"]).contains(&format!("oncebox trace {retried}"))
+                && tool.steps(retried).contains(&"payment failed".to_owned())
+        })
+    };
+    stack.wait_for("a retried event in the status", names_a_retried_event).await;
     let (status, nothing) = tool.json(&["trace", "nonsense"]);
     assert_eq!((status, &nothing["steps"]), (1, &json!([])));
     let typo = tool.run(&["quarantine", "list", "--consumer", "biling"]);
@@ -48,7 +53,7 @@ async fn each_case_is_explained_and_repaired_with_two_commands() {
 
     let (status, system) = tool.json(&["status"]);
     assert_eq!((status, &system["quarantine"]["billing"]), (1, &json!({"permanent": 1})));
-    assert_eq!(system["outboxes"][0]["unpublished"], 0);
+    stack.wait_for("an empty outbox", async || tool.json(&["status"]).1["outboxes"][0]["unpublished"] == 0).await;
 
     // What arrives after the list was made is not sent.
     let (status, list) = tool.json(&["quarantine", "list", "--consumer", "billing"]);

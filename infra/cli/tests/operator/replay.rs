@@ -35,6 +35,7 @@ async fn a_replay_does_what_its_dry_run_says() {
     let tool = Tool::new(&stack, "replay");
     create_stock(&stack).await;
     create_account(&stack, "a-1").await;
+    let start = Instant::now();
     write(&stack, "OrderPlaced", "first", "a-1").await;
     // The inbox has forgotten what happened to such an old event.
     write_with(&stack, "OrderPlaced", "old", "a-1", Some("2020-01-01T00:00:00Z")).await;
@@ -63,7 +64,8 @@ async fn a_replay_does_what_its_dry_run_says() {
         "order-projection: 2 stale",
     ];
     stack.wait_for(&format!("{expected:?}"), async || forecast(&tool, &every_consumer) == expected).await;
-    assert_eq!(tool.json(&["reconcile"]).1["written"], 0, "the events can still be on their way");
+    let compared = tool.json(&["reconcile"]).1["written"].take();
+    assert!(compared == 0 || start.elapsed().as_secs() >= 59, "for a minute, the events can still be on their way");
     let reconcile = ["reconcile", "--type", "OrderPlaced", "--until", "2100-01-01T00:00:00Z"];
     let (status, comparison) = tool.json(&reconcile);
     assert_eq!((status, &comparison["written"], &comparison["published"]), (1, &json!(3), &json!(3)));
@@ -118,13 +120,13 @@ async fn redrive_and_replay_are_paced_and_continue_after_an_interruption() {
     };
     let interrupt = async |arguments: &[&str]| -> Value {
         let (start, before) = (Instant::now(), sent().await);
-        let arguments = [arguments, &["--yes", "--json", "--rate", "50"]].concat();
+        let arguments = [arguments, &["--yes", "--json", "--rate", "10"]].concat();
         let command = tool.command(&arguments).stdout(Stdio::piped()).spawn().unwrap();
         stack.wait_for("the first messages", async || sent().await > before).await;
         assert!(Command::new("kill").args(["-INT", &command.id().to_string()]).status().unwrap().success());
         let output = command.wait_with_output().unwrap();
         assert_eq!(output.status.code(), Some(130));
-        let most = MESSAGES.min(8 + start.elapsed().as_millis() as usize / 20);
+        let most = MESSAGES.min(8 + start.elapsed().as_millis() as usize / 100);
         assert!(sent().await - before < most, "{} messages in {:?}", sent().await - before, start.elapsed());
         serde_json::from_slice(&output.stdout).unwrap()
     };
@@ -144,7 +146,7 @@ async fn redrive_and_replay_are_paced_and_continue_after_an_interruption() {
     put_all(&stack.dynamo, stack.name(["tables", "outbox"]), published).await;
     let first = interrupt(&["replay", "--consumer", "billing"]).await;
     assert_eq!(first["published"], sent().await - MESSAGES);
-    let next = first["next"].as_str().unwrap().replace("--rate 50", "--rate 1000 --yes");
+    let next = first["next"].as_str().unwrap().replace("--rate 10", "--rate 1000 --yes");
     let next = Command::new("sh")
         .args(["-c", &next.replace("oncebox", env!("CARGO_BIN_EXE_oncebox"))])
         .env_clear()
