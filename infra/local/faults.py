@@ -13,13 +13,13 @@ SABOTAGE = ("no-inbox", "ack-first")
 # the function. Each process counts from 0, so `every` must be small enough for a short run to reach it.
 KILLS = {
     "outbox-relay": "relay-after-publish:2:3",
-    "billing": "consumer-after-commit:7:3",
-    "inventory": "consumer-after-commit:6:3",
+    "billing": "consumer-after-commit:3:3",
+    "inventory": "consumer-after-commit:3:3",
     # Once only: after each kill, the calls of the batch wait for their leases to expire.
     "payment": "http-after-response:4:1",
     # Once only: a call that another record of the batch had begun ends as unknown.
     "notification": "http-after-response-stored:2:1",
-    "order-projection": "consumer-after-commit:9:3",
+    "order-projection": "consumer-after-commit:4:3",
 }
 KILLED = {
     "outbox-relay": "killed after publish, before delete",

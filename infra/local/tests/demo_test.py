@@ -17,7 +17,7 @@ from stack import HTTP_TIMEOUT
 from up import running
 
 BINARIES = os.environ.get("BINARIES") or str(ROOT / "target" / "debug")
-SECONDS = 500
+SECONDS = 1800  # only against a hang; the demo itself ends when it makes no progress
 # Other programs read these.
 KEYS = """orders events_written events_published duplicate_publishes deliveries duplicates_absorbed quarantined dead_letters
 effects_expected effects_applied lost double_applied unexplained

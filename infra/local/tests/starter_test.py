@@ -16,7 +16,7 @@ from pathlib import Path
 from bootstrap import ROOT
 from oncebox_dev.emulator import ACCESS_KEY_ID, REGION, SECRET_ACCESS_KEY
 
-SECONDS = 120  # for the emulator and one order
+SECONDS = 400  # only against a hang
 TARGET = ROOT / "target"
 # The commands run in this workspace, which has the packages of the repository and the new project. Cargo therefore chooses the same
 # features for the AWS SDK as in `make build`, and does not compile it again.
