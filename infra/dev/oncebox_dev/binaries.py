@@ -1,5 +1,6 @@
 """Builds functions, and packs them as Lambda expects."""
 
+import hashlib
 import json
 import os
 import subprocess
@@ -30,12 +31,14 @@ class Binaries:
         binary = max(found, key=lambda path: path.stat().st_mtime_ns)
         if binary.suffix == ".zip":
             return binary
-        target = self.cache / f"{name}.{binary.stat().st_mtime_ns}.zip"
+        # Other folders can have binaries with the same names.
+        cache = self.cache / hashlib.sha256(bytes(self.folder.resolve())).hexdigest()[:8]
+        target = cache / f"{name}.{binary.stat().st_mtime_ns}.zip"
         if not target.exists():
-            self.cache.mkdir(parents=True, exist_ok=True)
-            for old in set(self.cache.glob(f"{name}.*.zip")) - {target}:
+            cache.mkdir(parents=True, exist_ok=True)
+            for old in set(cache.glob(f"{name}.*.zip")) - {target}:
                 old.unlink(missing_ok=True)
-            with tempfile.TemporaryDirectory(dir=self.cache) as folder:
+            with tempfile.TemporaryDirectory(dir=cache) as folder:
                 # Without the symbols, which are most of a debug build.
                 subprocess.run(["strip", "-o", f"{folder}/bootstrap", binary], check=True)
                 with zipfile.ZipFile(f"{folder}/zip", "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:

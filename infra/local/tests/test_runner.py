@@ -49,6 +49,14 @@ class Runner(unittest.TestCase):
             with self.subTest(text), self.assertRaisesRegex(RuntimeError, error):
                 self.read(text)
 
+    def test_functions_of_one_name_in_two_folders_keep_their_packages(self):
+        packages = []
+        for name in ("old", "new"):
+            (self.folder / name).mkdir()
+            shutil.copy(shutil.which("true"), self.folder / name / "relay")
+            packages.append(Binaries(self.folder / name, self.binaries.cache).zip("relay"))
+        self.assertEqual(len({package for package in packages if package.exists()}), 2)
+
     def test_the_newer_of_binary_and_zip_is_deployed(self):
         (self.folder / "f").mkdir()
         binary, archive = self.folder / "f/bootstrap", self.folder / "f/bootstrap.zip"
