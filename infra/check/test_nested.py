@@ -160,6 +160,15 @@ class Nested(unittest.TestCase):
             self.assertEqual(self.rules(settings(f"SNS_RETRY_DAYS: {unknown}", "INBOX_WINDOW_DAYS: 60")), [], unknown)
             self.assertEqual(self.rules(("NAME: charge-order", f"NAME: {unknown}")), [], unknown)
 
+    def test_a_written_arn_of_a_topic_is_judged_by_its_service(self):
+        for topic, expected in (
+            ("!Sub 'arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AccountsTable}-events'", []),
+            ("arn:aws:sns:us-east-1:123456789012:events", []),
+            ("arn:aws:sqs:us-east-1:123456789012:events", ["E9125"]),
+            ("''", ["E9125"]),
+        ):
+            self.assertEqual(self.rules(("!GetAtt Outbox.Outputs.Topic", topic)), expected, topic)
+
     def test_a_value_from_ssm_is_unknown_wherever_it_stands(self):
         parameters = "\nParameters:\n  Stored: { Type: String, Default: '{{resolve:ssm:/t}}' }\n  Empty: { Type: String, Default: '' }\n"
         for right, start in (("Topic: !GetAtt Outbox.Outputs.Topic", "Topic"), ("EventTypes: OrderPlaced", "MaximumConcurrency")):
