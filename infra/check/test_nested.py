@@ -165,7 +165,9 @@ class Nested(unittest.TestCase):
             ("!Sub 'arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AccountsTable}-events'", []),
             ("arn:aws:sns:us-east-1:123456789012:events", []),
             ("arn:aws:sqs:us-east-1:123456789012:events", ["E9125"]),
-            ("''", ["E9125"]),
+            ("!Sub 'arn:aws:sqs:${AWS::Region}:123456789012:events'", ["E9125"]),
+            ("!Sub '[\"arn:aws:sns:${AWS::Region}:123456789012:events\"]'", ["E9125"]),
+            ("''", []),  # what a nested stack gets for an optional consumer
         ):
             self.assertEqual(self.rules(("!GetAtt Outbox.Outputs.Topic", topic)), expected, topic)
 

@@ -41,9 +41,9 @@ def _function(system: System, function: str, arguments: Json) -> Iterator[tuple[
 def _topic(system: System, arguments: Json) -> Iterator[tuple[str, str]]:
     remedy = "use the ARN of the topic with the events, such as !GetAtt Outbox.Outputs.Topic"
     resource, text = system.name(arguments["Topic"]), as_text(system.value(arguments["Topic"]))
-    is_unknown = "${" in text and text.startswith(("arn:", "${")) and not system.is_a(resource, *TABLES, "SQS::Queue")
-    is_optional = not text and isinstance(arguments["Topic"], dict)  # a parameter with an empty default
+    is_other_service = ":sns:" not in text and (system.is_a(resource, *TABLES, "SQS::Queue") or ":sqs:" in text)
     if system.is_a(resource, "SNS::Topic") and arguments["Topic"] == arguments.get("AlarmTopic"):
         yield "Topic", f"this is the topic of the alarms, so the consumer gets no event; {remedy}"
-    elif not (":sns:" in text or is_unknown or is_optional):
+    # An optional consumer can have an empty default.
+    elif is_other_service or (text and not text.startswith(("arn:", "${"))):
         yield "Topic", f"this is not the ARN of a topic; {remedy}"
