@@ -180,6 +180,12 @@ sim: ## simulate whole systems with faults: MINUTES=2, SEED=42, CALM=1, MUTANT=l
 	@cargo build --quiet --workspace --bin sim $(FEATURES) --config tests/sim/optimised.toml
 	@target/debug/sim
 
+.PHONY: explore
+explore: ## check every short history of an event: DEPTH=6, FAULTS=1, ONLY=fifo
+	@# With a test among the targets, the dependencies keep the features of `make build` and are not compiled again.
+	@cargo build --quiet --workspace --bin explore --test explore $(FEATURES) --config tests/sim/optimised.toml
+	@target/debug/explore
+
 .PHONY: bench
 bench: ## compare with hand-written Rust and Powertools: BASE=REF adds a commit, QUICK=1 is a short trial
 	@python3 tests/bench/bench.py

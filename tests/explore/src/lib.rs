@@ -1,0 +1,37 @@
+//! Drives the real library through every short history, and checks four rules in every state.
+//!
+//! Between invocations, a system is only rows, messages and what the provider has done. The search keeps that as a value, and
+//! starts a new process on a copy of it for each step.
+//!
+//! | Module | Has |
+//! |---|---|
+//! | `scenario` | where histories start, and which deployments and readings they can have |
+//! | `step` | the state, and the steps that lead from one state to the next |
+//! | `rules` | what must hold, and the documented limits |
+//! | `recovery` | the documented steps that finish an event |
+//! | `search` | the breadth-first search |
+//! | `world`, `outside`, `message` | rows, calls and message bodies |
+//! | `process`, `network` | one run of the library, and the faults of its requests |
+//! | `code`, `operator` | the user's consumer, and what the command-line tool does |
+//! | `words` | histories as text |
+//!
+//! To add a step, add it to `Step` and to `Model::steps`. The compiler names the other places.
+
+mod code;
+mod message;
+mod metrics;
+mod network;
+mod operator;
+mod outside;
+mod process;
+mod recovery;
+mod rules;
+mod scenario;
+mod search;
+mod step;
+mod words;
+mod world;
+
+pub use rules::{Breach, Limit};
+pub use search::{Bounds, Report, Violation, explore};
+pub use step::Cause;

@@ -1,0 +1,315 @@
+//! The requests of one process to DynamoDB and to providers, which are numbered so that a fault can meet any of them.
+
+use std::future::pending;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
+use futures::future::BoxFuture;
+use jiff::Timestamp;
+use oncebox::dynamodb::{Database, Item, Page, Query, Store, StoreError, WriteError};
+use oncebox::http::{Response, Transport, TransportError};
+use oncebox::time::{Clock, IdGenerator};
+use oncebox_testing::MemoryStore;
+use uuid::Uuid;
+
+use crate::code::Action;
+use crate::message::event_named;
+use crate::outside::Call;
+use crate::world::{EFFECTS, Id, TABLES, World, id_number, id_text, string};
+
+/// Above the number of any id in a state.
+const FIRST_NEW_ID: Id = 0x1000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Fault {
+    /// The process stops before the request. After the last request, it stops before it responds.
+    Crash,
+    /// The request is refused, and so are its retries.
+    Refused,
+    /// The request is lost or arrives late, and its retries are refused.
+    RequestLost,
+    /// The request is carried out, its response is lost, and its retries are refused.
+    ResponseLost,
+    /// The response is lost, and the retry arrives.
+    ResponseLostOnce,
+    /// The provider rejects the request as invalid.
+    Rejected,
+    /// The provider carries out the request. Its client loses the response, retries, and is throttled.
+    RetryThrottled,
+}
+
+/// Faults with the numbers of their requests.
+pub(crate) type Faults = Vec<(usize, Fault)>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Request {
+    Read(Tables),
+    Write(Tables),
+    Call { client_retries: bool },
+}
+
+/// Which of [`TABLES`] a request uses.
+pub(crate) type Tables = [bool; TABLES.len()];
+
+/// What the caller of a provider learns.
+pub(crate) enum Answer {
+    Done,
+    Throttled,
+    Rejected,
+    Silence,
+}
+
+/// An effect that DynamoDB has committed.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Commit {
+    pub(crate) event: usize,
+    /// The call whose effects these are.
+    pub(crate) booked: Option<Action>,
+}
+
+impl Request {
+    /// Returns the faults that can meet this request, besides a crash.
+    pub(crate) fn faults(self) -> &'static [Fault] {
+        use Fault::{Refused, Rejected, RequestLost, ResponseLost, ResponseLostOnce, RetryThrottled};
+        match self {
+            Self::Read(_) => &[RequestLost],
+            Self::Write(_) => &[Refused, RequestLost, ResponseLost, ResponseLostOnce],
+            Self::Call { client_retries: false } => &[Refused, RequestLost, ResponseLost, Rejected],
+            Self::Call { client_retries: true } => &[Refused, RequestLost, ResponseLost, Rejected, RetryThrottled],
+        }
+    }
+
+    pub(crate) fn writes(self, table: &str) -> bool {
+        matches!(self, Self::Write(tables) if TABLES.iter().zip(tables).any(|(name, is_used)| is_used && *name == table))
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Network(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    store: MemoryStore,
+    era: u32,
+    now: Timestamp,
+    /// The rows that the user's table had at the start.
+    effects: usize,
+    ids: AtomicU32,
+    faults: Faults,
+    log: Mutex<Log>,
+}
+
+/// What the requests of a process have done.
+#[derive(Debug, Default)]
+pub(crate) struct Log {
+    pub(crate) requests: Vec<Request>,
+    /// The calls that have reached their provider.
+    pub(crate) calls: Vec<Call>,
+    /// The calls and the writes that have not arrived, with the numbers of their requests.
+    pub(crate) lost_calls: Vec<(usize, Call)>,
+    pub(crate) lost_writes: Vec<(usize, Vec<TransactWriteItem>)>,
+    /// The write whose retries are refused.
+    blocked: Option<Vec<TransactWriteItem>>,
+    has_crashed: bool,
+    has_written: bool,
+}
+
+impl Network {
+    pub(crate) fn new(world: &World, faults: Faults) -> Self {
+        let store = MemoryStore::new().table(EFFECTS, ["id"]);
+        for (table, row) in &world.rows {
+            store.put_item(table, row.clone());
+        }
+        let (effects, ids, log) = (world.rows_of(EFFECTS).count(), FIRST_NEW_ID.into(), Mutex::default());
+        Self(Arc::new(Inner { store, era: world.era, now: world.now(), effects, ids, faults, log }))
+    }
+
+    pub(crate) fn database(&self) -> Database {
+        Database::new(self.clone()).with_time(self.clone(), self.clone())
+    }
+
+    pub(crate) fn store(&self) -> &MemoryStore {
+        &self.0.store
+    }
+
+    pub(crate) fn has_crashed(&self) -> bool {
+        self.log().has_crashed
+    }
+
+    pub(crate) fn take_log(&self) -> Log {
+        std::mem::take(&mut self.log())
+    }
+
+    /// Returns the world after the requests so far, or `None` if it is the same.
+    pub(crate) fn changed_world(&self) -> Option<World> {
+        let rows = |table| self.0.store.items(table).into_iter().map(move |row| (table, row));
+        self.log().has_written.then(|| World { era: self.0.era, rows: TABLES.into_iter().flat_map(rows).collect() })
+    }
+
+    pub(crate) fn commits(&self) -> Vec<Commit> {
+        let commit = |row: Item| {
+            let booked = string(&row, "booked").and_then(Action::parse);
+            Some(Commit { event: event_named(string(&row, "event_name")?), booked })
+        };
+        let records = self.0.store.stream_after(EFFECTS, self.0.effects);
+        records.into_iter().filter_map(|record| commit(record.new_image?)).collect()
+    }
+
+    pub(crate) async fn call(&self, event: &str, action: Action, key: Option<String>, client_retries: bool) -> Answer {
+        let fault = self.begin(Request::Call { client_retries }).await;
+        let key = key.as_deref().map(id_number);
+        let call = Call { event: event_named(event), action, key, is_remembered: key.is_some() };
+        let mut log = self.log();
+        let number = log.requests.len() - 1;
+        match fault {
+            None | Some(Fault::ResponseLost | Fault::RetryThrottled) => log.calls.push(call),
+            Some(Fault::RequestLost) => log.lost_calls.push((number, call)),
+            Some(_) => {}
+        }
+        match fault {
+            None => Answer::Done,
+            Some(Fault::Refused | Fault::RetryThrottled) => Answer::Throttled,
+            Some(Fault::Rejected) => Answer::Rejected,
+            Some(_) => Answer::Silence,
+        }
+    }
+
+    fn log(&self) -> MutexGuard<'_, Log> {
+        self.0.log.lock().unwrap()
+    }
+
+    /// Numbers a request, and returns its fault. After a crash, it never returns.
+    async fn begin(&self, request: Request) -> Option<Fault> {
+        {
+            let mut log = self.log();
+            let fault = self.0.faults.iter().find(|(at, _)| *at == log.requests.len()).map(|(_, fault)| *fault);
+            log.has_crashed |= fault == Some(Fault::Crash);
+            if !log.has_crashed {
+                log.requests.push(request);
+                return fault;
+            }
+        }
+        pending().await
+    }
+
+    async fn read<T>(&self, table: &str, read: BoxFuture<'_, Result<T, StoreError>>) -> Result<T, StoreError> {
+        if self.begin(Request::Read(TABLES.map(|name| name == table))).await.is_none() {
+            return read.await;
+        }
+        let (table, code) = (table.to_owned(), "timeout".to_owned());
+        Err(StoreError { operation: "Read", table, code, source: "no response".into() })
+    }
+
+    /// Sends `write`, which does the same as a transaction of `actions`.
+    async fn write(
+        &self,
+        actions: Vec<TransactWriteItem>,
+        write: BoxFuture<'_, Result<(), WriteError>>,
+    ) -> Result<(), WriteError> {
+        // The clock stands still, so no deadline would end the retries. The library does not retry after this error.
+        let refused = || WriteError::Unavailable { code: "AccessDeniedException".to_owned(), source: "refused".into() };
+        if self.log().blocked.as_ref() == Some(&actions) {
+            return Err(refused());
+        }
+        let tables = TABLES.map(|name| actions.iter().any(|action| written_table(action) == Some(name)));
+        let fault = self.begin(Request::Write(tables)).await;
+        if matches!(fault, None | Some(Fault::ResponseLost | Fault::ResponseLostOnce)) {
+            let result = write.await;
+            self.log().has_written |= result.is_ok();
+            if fault.is_none() {
+                return result;
+            }
+        }
+        let mut log = self.log();
+        if fault == Some(Fault::RequestLost) {
+            let number = log.requests.len() - 1;
+            log.lost_writes.push((number, actions.clone()));
+        }
+        if fault != Some(Fault::ResponseLostOnce) {
+            log.blocked = Some(actions);
+        }
+        Err(match fault {
+            Some(Fault::Refused) => refused(),
+            _ => WriteError::OutcomeUnknown { code: "timeout".to_owned(), source: "no response".into() },
+        })
+    }
+}
+
+fn written_table(action: &TransactWriteItem) -> Option<&str> {
+    let (put, update) = (action.put().map(Put::table_name), action.update().map(Update::table_name));
+    put.or(update).or(action.delete().map(|delete| delete.table_name()))
+}
+
+impl Store for Network {
+    fn resend_after(&self) -> Option<Duration> {
+        None
+    }
+
+    fn transact<'a>(
+        &'a self,
+        actions: Vec<TransactWriteItem>,
+        token: &'a str,
+    ) -> BoxFuture<'a, Result<(), WriteError>> {
+        Box::pin(self.write(actions.clone(), self.0.store.transact(actions, token)))
+    }
+
+    fn put(&self, put: Put) -> BoxFuture<'_, Result<(), WriteError>> {
+        Box::pin(self.write(vec![TransactWriteItem::builder().put(put.clone()).build()], self.0.store.put(put)))
+    }
+
+    fn update(&self, update: Update) -> BoxFuture<'_, Result<(), WriteError>> {
+        let action = TransactWriteItem::builder().update(update.clone()).build();
+        Box::pin(self.write(vec![action], self.0.store.update(update)))
+    }
+
+    fn get<'a>(&'a self, table: &'a str, key: Item) -> BoxFuture<'a, Result<Option<Item>, StoreError>> {
+        Box::pin(self.read(table, self.0.store.get(table, key)))
+    }
+
+    fn scan<'a>(
+        &'a self,
+        table: &'a str,
+        index: Option<&'a str>,
+        start: Option<Item>,
+    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+        Box::pin(self.read(table, self.0.store.scan(table, index, start)))
+    }
+
+    fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
+        Box::pin(self.read(query.table, self.0.store.query(query, start)))
+    }
+
+    fn delete_batch<'a>(&'a self, _: &'a str, _: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
+        unreachable!("only the relay deletes in batches")
+    }
+}
+
+impl Transport for Network {
+    fn send(&self, request: reqwest::Request, _max_body: usize) -> BoxFuture<'_, Result<Response, TransportError>> {
+        Box::pin(async move {
+            let action = Action::parse(request.url().as_str()).unwrap();
+            let event = str::from_utf8(request.body().unwrap().as_bytes().unwrap()).unwrap();
+            let key = request.headers().get("idempotency-key").map(|key| key.to_str().unwrap().to_owned());
+            match self.call(event, action, key, false).await {
+                Answer::Done => Ok(Response::new(200, "")),
+                Answer::Throttled => Ok(Response::new(429, "")),
+                Answer::Rejected => Ok(Response::new(400, "")),
+                Answer::Silence => Err(TransportError::ResponseLost("no response".into())),
+            }
+        })
+    }
+}
+
+impl Clock for Network {
+    fn now(&self) -> Timestamp {
+        self.0.now
+    }
+}
+
+impl IdGenerator for Network {
+    fn generate(&self, _now: Timestamp) -> Uuid {
+        id_text(self.0.ids.fetch_add(1, Ordering::Relaxed)).parse().unwrap()
+    }
+}

@@ -1,0 +1,115 @@
+//! Where histories start, and which deployments and readings they can have.
+
+use crate::code::{Client, Code, Handler, Mood, Operation, Reading, Repeat};
+use crate::message::Start;
+
+/// One system. Its histories can deploy any of its versions, and change to any of its readings, in any order.
+#[derive(Debug, Clone)]
+pub(crate) struct Scenario {
+    pub(crate) start: Start,
+    pub(crate) is_fifo: bool,
+    /// The first one runs at the start.
+    pub(crate) versions: Vec<Code>,
+    /// The first one is what the handler reads at the start.
+    pub(crate) readings: Vec<Reading>,
+}
+
+const EFFECTS: [Handler; 5] =
+    [Handler::Effects, Handler::Change, Handler::Insert, Handler::Upsert, Handler::UpsertNext];
+const HTTP_WITH_KEY: Handler = Handler::Call(Client::Http, Repeat::WithKey);
+const HTTP_WITHOUT_KEY: Handler = Handler::Call(Client::Http, Repeat::Never);
+const SDK_WITH_KEY: Handler = Handler::Call(Client::Sdk, Repeat::WithKey);
+const SDK_WITHOUT_KEY: Handler = Handler::Call(Client::Sdk, Repeat::Never);
+const SEND_AGAIN: Handler = Handler::Call(Client::Http, Repeat::SendAgain);
+const CALLS: [Handler; 5] = [HTTP_WITH_KEY, HTTP_WITHOUT_KEY, SDK_WITH_KEY, SDK_WITHOUT_KEY, SEND_AGAIN];
+
+impl Scenario {
+    pub(crate) fn all() -> Vec<Self> {
+        [several_messages(), two_events(), calls(), effects()].concat()
+    }
+
+    fn new(start: Start, is_fifo: bool, code: Code) -> Self {
+        Self { start, is_fifo, versions: vec![code], readings: vec![Reading::USUAL] }
+    }
+
+    fn deploying(mut self, versions: impl IntoIterator<Item = Code>) -> Self {
+        self.versions.extend(versions);
+        self
+    }
+
+    fn reading(mut self, readings: impl IntoIterator<Item = Reading>) -> Self {
+        self.readings.extend(readings);
+        self
+    }
+
+    pub(crate) fn has(&self, handler: impl Fn(Handler) -> bool) -> bool {
+        self.versions.iter().any(|code| handler(code.handler))
+    }
+}
+
+/// One event whose effect is a write.
+fn effects() -> Vec<Scenario> {
+    let refused = [Reading::of(0, Mood::Refuses)];
+    let one = |start, is_fifo, code| Scenario::new(start, is_fifo, code).reading(refused);
+    let mut all = Vec::new();
+    for handler in EFFECTS {
+        let code = Code::new(handler);
+        let others = EFFECTS.into_iter().filter(|other| *other != handler).map(Code::new);
+        all.push(one(Start::CloudEvent, false, code).deploying(others));
+        let changed = [Code { has_subject: true, ..code }, Code { has_long_window: true, ..code }];
+        all.push(one(Start::PlainJson, false, code).deploying(changed));
+        if handler != Handler::Effects {
+            all.push(one(Start::CloudEvent, false, code).deploying([Code { is_only_in_item: true, ..code }]));
+        }
+    }
+    all.push(one(Start::CloudEvent, true, Code::new(Handler::Effects)));
+    all
+}
+
+/// One event whose effect is a call.
+fn calls() -> Vec<Scenario> {
+    let moods = [Mood::Refuses, Mood::RefusesResponse, Mood::CallsOtherOperation, Mood::CallsNothing];
+    let mut all = Vec::new();
+    for handler in CALLS {
+        let code = Code::new(handler);
+        let one = |start, is_fifo| Scenario::new(start, is_fifo, code);
+        all.push(one(Start::CloudEvent, false).reading(moods.map(|mood| Reading::of(0, mood))));
+        all.push(one(Start::CloudEvent, false).deploying([
+            Code::new(Handler::Effects),
+            Code { operation: Operation::Void, ..code },
+            Code { has_other_provider: true, ..code },
+        ]));
+        let changed = [Code { has_subject: true, ..code }, Code { has_long_window: true, ..code }];
+        all.push(one(Start::PlainJson, false).deploying(changed));
+        all.push(one(Start::CloudEvent, true));
+    }
+    let kinds = [HTTP_WITHOUT_KEY, SDK_WITH_KEY, SDK_WITHOUT_KEY].map(Code::new);
+    all.push(Scenario::new(Start::CloudEvent, false, Code::new(HTTP_WITH_KEY)).deploying(kinds));
+    all
+}
+
+/// One message with two events.
+fn two_events() -> Vec<Scenario> {
+    let (first, second) = (Reading::of(0, Mood::Refuses), Reading::of(1, Mood::Refuses));
+    let mut all = Vec::new();
+    for is_fifo in [false, true] {
+        let two = |start, handler| Scenario::new(start, is_fifo, Code::new(handler));
+        all.push(two(Start::TwoEvents, Handler::Effects).reading([first, second, first.and(1, Mood::Waits)]));
+        all.push(two(Start::OneUnhandled, Handler::Effects).reading([first]));
+        all.push(two(Start::TwoEvents, if is_fifo { HTTP_WITH_KEY } else { SDK_WITHOUT_KEY }));
+    }
+    all
+}
+
+/// Three messages.
+fn several_messages() -> Vec<Scenario> {
+    let three = |start, is_fifo, handler| Scenario::new(start, is_fifo, Code::new(handler));
+    let refused = [Reading::of(0, Mood::Refuses)];
+    vec![
+        three(Start::OneAggregate, true, Handler::Effects).reading(refused),
+        three(Start::OneAggregate, true, Handler::UpsertNext).reading(refused),
+        three(Start::OneAggregate, false, Handler::Upsert),
+        three(Start::ThreeEntities, true, Handler::Effects)
+            .deploying([Code { has_subject: true, ..Code::new(Handler::Effects) }]),
+    ]
+}
