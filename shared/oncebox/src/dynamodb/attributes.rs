@@ -116,6 +116,11 @@ impl UpdateExpression {
             .build()
     }
 
+    /// Returns the names and values of the aliases, for an action that has only a condition.
+    pub(crate) fn into_placeholders(self) -> (Option<HashMap<String, String>>, Option<Item>) {
+        ((!self.names.is_empty()).then_some(self.names), (!self.values.is_empty()).then_some(self.values))
+    }
+
     /// Returns an alias for the attribute, which is `#alias` in an expression, and its value `:alias`. A condition can
     /// have placeholders such as `:1`, so the aliases have an underscore.
     pub(crate) fn alias(&mut self, name: &str, value: Option<AttributeValue>) -> String {

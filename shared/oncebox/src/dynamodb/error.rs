@@ -18,7 +18,8 @@ pub struct StoreError {
     pub operation: &'static str,
     /// The table.
     pub table: String,
-    /// The service's error code, or `timeout`, `connection`, `response` or `request`.
+    /// The service's error code, or `timeout`, `connection`, `response` or `request`. After `get_item`, it can also be
+    /// `key` for an invalid key, or `item` for an item that does not fit the type.
     pub code: String,
     /// The SDK's error.
     #[source]

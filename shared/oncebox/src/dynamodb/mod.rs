@@ -11,6 +11,7 @@ mod limits;
 mod retry;
 mod store;
 mod structs;
+mod table;
 #[cfg(feature = "consumer")]
 mod turns;
 
@@ -22,6 +23,8 @@ pub use retry::Database;
 pub use store::{Page, Query, Store};
 pub(crate) use structs::to_put;
 pub use structs::{NotAnItem, to_item};
+pub(crate) use table::{Action, Actions, INVALID_KEY};
+pub use table::{IntoAttribute, Table, Write};
 #[cfg(feature = "consumer")]
 pub(crate) use {
     attempts::FailedWrite,

@@ -1,35 +1,28 @@
 use aws_sdk_dynamodb::types::{ConditionCheck, Delete, Put, TransactWriteItem, Update};
 use serde::Serialize;
 
-use crate::dynamodb::{NotAnItem, to_put};
+use crate::dynamodb::{Action, Actions, NotAnItem, Write, to_put};
 use crate::event::Emit;
 
 /// Writes and events that the consumer commits together with the inbox key, in one transaction.
 ///
-/// The actions are the SDK's own types and can have conditions. If a condition is false, the handler runs again with
-/// new reads, unless a method that ends in `_or` gives it another meaning.
+/// A write comes from a [`Table`](crate::dynamodb::Table), or is one of the SDK's own actions. If its condition is false,
+/// the handler runs again with new reads, unless a method that ends in `_or` gives that another meaning.
 ///
 /// # Examples
 /// ```
-/// # use aws_sdk_dynamodb::types::{AttributeValue, Update};
+/// use oncebox::dynamodb::Table;
 /// use oncebox::effect::{Effects, OnConditionFailed};
 ///
-/// let credit = Update::builder()
-///     .table_name("accounts")
-///     .key("account_id", AttributeValue::S("a-1".into()))
-///     .update_expression("ADD balance_cents :amount")
-///     .condition_expression("attribute_exists(account_id)")
-///     .expression_attribute_values(":amount", AttributeValue::N("100".into()))
-///     .build()?;
-/// let effects = Effects::new().update_or(credit, OnConditionFailed::Permanent("no such account".into()));
+/// let accounts = Table::new("accounts", ["account_id"]);
+/// let credit = accounts.item("a-1").add("balance_cents", 100).if_exists();
+/// let effects = Effects::new().apply_or(credit, OnConditionFailed::Permanent("no such account".into()));
 /// # drop(effects);
-/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Default, derive_more::Debug)]
 #[must_use = "effects are committed only if the handler returns them"]
 pub struct Effects {
-    #[debug("<{} actions>", actions.len())]
-    pub(crate) actions: Vec<TransactWriteItem>,
+    pub(crate) actions: Actions,
     /// One for each action.
     #[debug(skip)]
     pub(crate) on_condition_failed: Vec<OnConditionFailed>,
@@ -56,6 +49,16 @@ impl Effects {
     /// counts as applied.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Adds a write of a [`Table`](crate::dynamodb::Table). If it has a mistake, the event is quarantined with the cause.
+    pub fn apply(self, write: Write) -> Self {
+        self.apply_or(write, OnConditionFailed::Rerun)
+    }
+
+    /// Adds a write of a table, and sets what happens if one of its conditions is false.
+    pub fn apply_or(self, write: Write, on_condition_failed: OnConditionFailed) -> Self {
+        self.push(Action::Typed(write), on_condition_failed)
     }
 
     /// Adds a put.
@@ -113,7 +116,11 @@ impl Effects {
     }
 
     /// Adds an action, and sets what happens if its condition is false.
-    pub fn write_or(mut self, action: TransactWriteItem, on_condition_failed: OnConditionFailed) -> Self {
+    pub fn write_or(self, action: TransactWriteItem, on_condition_failed: OnConditionFailed) -> Self {
+        self.push(Action::Sdk(Box::new(action)), on_condition_failed)
+    }
+
+    fn push(mut self, action: Action, on_condition_failed: OnConditionFailed) -> Self {
         self.actions.push(action);
         self.on_condition_failed.push(on_condition_failed);
         self

@@ -1,7 +1,8 @@
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::error::HandlerError;
-use crate::dynamodb::{Database, Item, Page, Query};
+use crate::dynamodb::{Database, INVALID_KEY, Item, Page, Query, Table};
 
 /// Reads items for a handler, strongly consistent and without a cache, so a handler that runs again reads again.
 ///
@@ -30,6 +31,22 @@ impl Reads {
     #[must_use]
     pub fn new(database: impl Into<Database>) -> Self {
         Self(database.into())
+    }
+
+    /// Returns the item of a [`Table`] as `T`, or `None` if it does not exist.
+    ///
+    /// # Errors
+    /// Returns a permanent error if no item can have the key. Returns a temporary one if the request failed or the item
+    /// does not fit `T`.
+    pub async fn get_item<T: DeserializeOwned>(
+        &self,
+        table: &Table,
+        key: impl Serialize,
+    ) -> Result<Option<T>, HandlerError> {
+        self.0
+            .get_item(table, key)
+            .await
+            .map_err(|error| HandlerError { permanent: error.code == INVALID_KEY, ..error.into() })
     }
 
     /// Returns an item, or `None` if it does not exist.

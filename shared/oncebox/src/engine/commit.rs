@@ -86,12 +86,16 @@ impl Committer {
             return permanent("the consumer has no inbox table");
         };
         // The inbox key is at position 0, and the end of an HTTP call at the last position.
-        let mut actions = Vec::with_capacity(1 + effects.actions.len() + effects.events.len() + end_call.iter().len());
+        let writes = match effects.actions.build() {
+            Ok(writes) => writes,
+            Err(mistake) => return permanent(&mistake),
+        };
+        let mut actions = Vec::with_capacity(1 + writes.len() + effects.events.len() + end_call.iter().len());
         match key.put() {
             Ok(put) => actions.push(put),
             Err(error) => return permanent(&error.to_string()),
         }
-        actions.extend(effects.actions);
+        actions.extend(writes);
         let rows = match self.outbox_rows(effects.events, delivery) {
             Ok((rows, puts)) => {
                 actions.extend(puts);
@@ -129,7 +133,7 @@ impl Committer {
     pub(crate) fn check(&self, effects: Effects, delivery: &Delivery<'_>) -> Result<(), Verdict> {
         let (_, mut actions) = self.outbox_rows(effects.events, delivery).map_err(Verdict::Permanent)?;
         actions.extend(self.inbox_key(delivery.event, delivery.now).and_then(|key| key.put().ok()));
-        actions.extend(effects.actions);
+        actions.extend(effects.actions.build().map_err(Verdict::Permanent)?);
         check_size(&actions).map_err(Verdict::Permanent)
     }
 

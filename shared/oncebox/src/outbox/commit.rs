@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
 use futures::future::BoxFuture;
+use serde::de::DeserializeOwned;
 use tokio::time::error::Elapsed;
 
 use super::{Destination, Routes, Row, Transaction};
-use crate::dynamodb::{CancelCode, Database, Item, WriteError, check_size};
+use crate::dynamodb::{CancelCode, Database, Item, StoreError, Table, WriteError, check_size};
 use crate::event::Emit;
 use crate::inbox::{InboxTable, RepeatedRequest};
 use crate::telemetry::redacted_debug;
@@ -183,6 +184,19 @@ impl Outbox {
         self
     }
 
+    /// Reads an item with strong consistency, and returns `None` if it does not exist. If the transaction depends on the
+    /// item, give it a condition too.
+    ///
+    /// # Errors
+    /// Returns [`StoreError`] if the key is invalid, the request failed, or the item does not fit `T`.
+    pub async fn get_item<T: DeserializeOwned>(
+        &self,
+        table: &Table,
+        key: impl serde::Serialize,
+    ) -> Result<Option<T>, StoreError> {
+        self.database.get_item(table, key).await
+    }
+
     /// Commits all of `transaction` or nothing.
     ///
     /// Conflicts, throttling and lost responses are retried, without applying the transaction twice.
@@ -190,7 +204,8 @@ impl Outbox {
     /// # Errors
     /// Every variant of [`CommitError`] except `OutcomeUnknown` means that nothing was written.
     pub async fn commit(&self, transaction: Transaction) -> Result<Committed, CommitError> {
-        let Transaction { mut actions, events, request } = transaction;
+        let Transaction { actions, events, request } = transaction;
+        let mut actions = actions.build().map_err(CommitError::Invalid)?;
         let business_writes = actions.len();
         let mut rows = Vec::with_capacity(events.len());
         for event in events {

@@ -1,7 +1,7 @@
 use aws_sdk_dynamodb::types::{ConditionCheck, Delete, Put, TransactWriteItem, Update};
 use serde::Serialize;
 
-use crate::dynamodb::{NotAnItem, to_put};
+use crate::dynamodb::{Action, Actions, NotAnItem, Write, to_put};
 use crate::event::Emit;
 use crate::inbox::IdempotentRequest;
 
@@ -12,8 +12,7 @@ use crate::inbox::IdempotentRequest;
 #[derive(Default, derive_more::Debug)]
 #[must_use = "a transaction does nothing until Outbox::commit"]
 pub struct Transaction {
-    #[debug("<{} actions>", actions.len())]
-    pub(super) actions: Vec<TransactWriteItem>,
+    pub(super) actions: Actions,
     pub(super) events: Vec<Emit>,
     pub(super) request: Option<IdempotentRequest>,
 }
@@ -22,6 +21,13 @@ impl Transaction {
     /// Creates an empty transaction.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Adds a write of a [`Table`](crate::dynamodb::Table). If it has a mistake, the commit fails with
+    /// [`CommitError::Invalid`](super::CommitError::Invalid).
+    pub fn apply(mut self, write: Write) -> Self {
+        self.actions.push(Action::Typed(write));
+        self
     }
 
     /// Adds a put.
@@ -68,7 +74,7 @@ impl Transaction {
 
     /// Adds an action that your code has built for `TransactWriteItems`.
     pub fn write(mut self, action: TransactWriteItem) -> Self {
-        self.actions.push(action);
+        self.actions.push(Action::Sdk(Box::new(action)));
         self
     }
 }

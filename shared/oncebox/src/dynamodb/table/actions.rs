@@ -1,0 +1,84 @@
+use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
+use bigdecimal::BigDecimal;
+
+use super::Write;
+use crate::dynamodb::Item;
+use crate::dynamodb::retry::table_of;
+
+/// The user's writes of one transaction, in the order in which they were added.
+#[derive(Default, Clone, derive_more::Debug)]
+#[debug("<{} actions>", _0.len())]
+pub(crate) struct Actions(Vec<Action>);
+
+#[derive(Clone)]
+pub(crate) enum Action {
+    Sdk(Box<TransactWriteItem>),
+    Typed(Write),
+}
+
+impl Actions {
+    pub(crate) fn push(&mut self, action: Action) {
+        self.0.push(action);
+    }
+
+    /// Returns the SDK's actions, or the first mistake, without payload.
+    pub(crate) fn build(self) -> Result<Vec<TransactWriteItem>, String> {
+        self.check_items_differ()?;
+        let build = |action| match action {
+            Action::Sdk(action) => Ok(*action),
+            Action::Typed(Write { table, parts }) => parts
+                .and_then(|parts| parts.into_action(table.name()))
+                .map_err(|mistake| format!("a write to table {:?} is invalid: {mistake}", table.name())),
+        };
+        self.0.into_iter().map(build).collect()
+    }
+
+    /// DynamoDB rejects two actions on one item too, but does not say which. The SDK's put does not say what its key is,
+    /// so at least one of the two must have a key.
+    fn check_items_differ(&self) -> Result<(), String> {
+        for (second, later) in self.0.iter().enumerate() {
+            let Some((table, attributes, is_key)) = later.address() else { continue };
+            let is_same_item = |earlier: &Action| {
+                earlier.address().is_some_and(|(earlier_table, earlier_attributes, earlier_is_key)| {
+                    earlier_table == table
+                        && (is_key && contains(earlier_attributes, attributes)
+                            || earlier_is_key && contains(attributes, earlier_attributes))
+                })
+            };
+            if let Some(first) = self.0.iter().take(second).position(is_same_item) {
+                return Err(format!(
+                    "writes {} and {} name the same item of table {table:?}, and DynamoDB allows one action for each \
+                     item in a transaction; put all changes and conditions of the item into one write",
+                    first + 1,
+                    second + 1
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Action {
+    /// Returns the table, attributes of the item, and whether these are exactly its key.
+    fn address(&self) -> Option<(&str, &Item, bool)> {
+        match self {
+            Self::Typed(write) => Some((write.table.name(), &write.parts.as_ref().ok()?.key, true)),
+            Self::Sdk(action) => {
+                let key = (action.update.as_ref().map(|update| &update.key))
+                    .or(action.delete.as_ref().map(|delete| &delete.key))
+                    .or(action.condition_check.as_ref().map(|check| &check.key));
+                let attributes = key.or(action.put.as_ref().map(|put| &put.item))?;
+                Some((table_of(action)?, attributes, key.is_some()))
+            }
+        }
+    }
+}
+
+fn contains(item: &Item, key: &Item) -> bool {
+    key.iter().all(|(name, value)| match (item.get(name), value) {
+        (Some(AttributeValue::N(one)), AttributeValue::N(other)) => {
+            one.parse::<BigDecimal>().is_ok_and(|one| other.parse() == Ok(one))
+        }
+        (found, _) => found == Some(value),
+    })
+}

@@ -1,0 +1,125 @@
+//! Converts between Rust values and attributes, without rounding a number.
+
+use std::any::type_name;
+
+use aws_sdk_dynamodb::types::AttributeValue;
+use bigdecimal::BigDecimal;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::dynamodb::Item;
+
+/// Significant digits of a number (DynamoDB quotas, "Number").
+const MAX_DIGITS: u64 = 38;
+/// The powers of ten that the first digit of a number can have.
+const MAGNITUDES: std::ops::RangeInclusive<i128> = -130..=125;
+
+/// A value of an attribute or a key: anything that implements `Serialize`, or the SDK's `AttributeValue`.
+///
+/// `M` is inferred. It keeps the implementations apart.
+pub trait IntoAttribute<M> {
+    /// Converts the value.
+    ///
+    /// # Errors
+    /// Returns what is wrong with the value, as the rest of a sentence and without the value.
+    #[doc(hidden)]
+    fn into_attribute(self) -> Result<AttributeValue, String>;
+}
+
+impl<T: Serialize> IntoAttribute<()> for T {
+    fn into_attribute(self) -> Result<AttributeValue, String> {
+        // `serde_dynamo` cannot write `i128` and `u128`, and its error can quote the value.
+        let large_integer = || serde_json::to_string(&self).ok().filter(|text| text.parse::<BigDecimal>().is_ok());
+        let value = serde_dynamo::to_attribute_value(&self).ok().or_else(|| large_integer().map(AttributeValue::N));
+        value.ok_or_else(|| {
+            format!(
+                "has the type {}, which cannot be stored; the keys of a map must be strings or numbers, and a field \
+                 cannot be an i128 or a u128",
+                type_name::<T>()
+            )
+        })?
+        .into_attribute()
+    }
+}
+
+impl IntoAttribute<Self> for AttributeValue {
+    fn into_attribute(self) -> Result<Self, String> {
+        check_numbers(&self).map(|()| self)
+    }
+}
+
+impl IntoAttribute<AttributeValue> for Item {
+    fn into_attribute(self) -> Result<AttributeValue, String> {
+        AttributeValue::M(self).into_attribute()
+    }
+}
+
+fn check_numbers(value: &AttributeValue) -> Result<(), String> {
+    match value {
+        AttributeValue::N(text) if text.parse::<i64>().is_err() => parse(text).map(drop),
+        AttributeValue::L(values) => values.iter().try_for_each(check_numbers),
+        AttributeValue::M(values) => values.values().try_for_each(check_numbers),
+        _ => Ok(()),
+    }
+}
+
+/// Converts an amount. It can be a string, because decimal types serialise as strings.
+pub(super) fn amount<M>(value: impl IntoAttribute<M>) -> Result<BigDecimal, String> {
+    match value.into_attribute()? {
+        AttributeValue::N(text) | AttributeValue::S(text) => parse(&text),
+        _ => Err("is not a number".to_owned()),
+    }
+}
+
+fn parse(text: &str) -> Result<BigDecimal, String> {
+    let not_finite = |_| "is not a finite number, or contains NaN or infinity".to_owned();
+    storable(&text.parse().map_err(not_finite)?)
+}
+
+/// Returns the number in its shortest form, if DynamoDB can store it exactly.
+pub(super) fn storable(number: &BigDecimal) -> Result<BigDecimal, String> {
+    let number = number.normalized();
+    let magnitude = i128::from(number.digits()) - i128::from(number.fractional_digit_count()) - 1;
+    if number.digits() > MAX_DIGITS || !MAGNITUDES.contains(&magnitude) {
+        return Err(format!(
+            "has a number that DynamoDB cannot store exactly; it allows {MAX_DIGITS} digits, from 1e-130 to below 1e126"
+        ));
+    }
+    Ok(number)
+}
+
+/// Converts an item. If `T` asks for it, it gets a long number as a string, and bytes as a list.
+pub(super) fn from_item<T: DeserializeOwned>(item: Item) -> Result<T, String> {
+    // A decimal type accepts both a string and an `f64`, and would get the rounded number.
+    let adapted = |adapt: fn(&AttributeValue) -> Option<AttributeValue>| {
+        let mut item = item.clone();
+        let changed = item.values_mut().map(|value| replace(value, adapt)).fold(false, |any, changed| any | changed);
+        changed.then(|| serde_dynamo::from_item(item).ok()).flatten()
+    };
+    if let Some(value) = adapted(long_number_as_string).or_else(|| adapted(bytes_as_list)) {
+        return Ok(value);
+    }
+    // The error of serde_dynamo can quote the item.
+    serde_dynamo::from_item(item).map_err(|_| format!("the item does not fit the type {}", type_name::<T>()))
+}
+
+/// Replaces every value that `adapt` has a replacement for, and returns whether there was one.
+fn replace(value: &mut AttributeValue, adapt: fn(&AttributeValue) -> Option<AttributeValue>) -> bool {
+    let any = |any, value: &mut AttributeValue| replace(value, adapt) | any;
+    match value {
+        AttributeValue::L(values) => values.iter_mut().fold(false, any),
+        AttributeValue::M(values) => values.values_mut().fold(false, any),
+        _ => adapt(value).map(|replacement| *value = replacement).is_some(),
+    }
+}
+
+fn long_number_as_string(value: &AttributeValue) -> Option<AttributeValue> {
+    let text = value.as_n().ok().filter(|text| text.parse::<i64>().is_err() && text.parse::<u64>().is_err())?;
+    let rounded = text.parse::<f64>().ok()?.to_string();
+    (rounded.parse::<BigDecimal>().ok() != text.parse().ok()).then(|| AttributeValue::S(text.clone()))
+}
+
+fn bytes_as_list(value: &AttributeValue) -> Option<AttributeValue> {
+    let bytes = value.as_b().ok()?.as_ref();
+    Some(AttributeValue::L(bytes.iter().map(|byte| AttributeValue::N(byte.to_string())).collect()))
+}

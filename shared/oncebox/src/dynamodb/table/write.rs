@@ -1,0 +1,212 @@
+use aws_sdk_dynamodb::types::AttributeValue;
+use bigdecimal::BigDecimal;
+
+use super::Table;
+use super::value::{IntoAttribute, amount};
+use crate::dynamodb::Item;
+
+/// A write of one item with its conditions, created by a [`Table`]. With conditions alone, it only checks the item.
+///
+/// Pass it to `Effects::apply` in a consumer, or to [`Transaction::apply`](crate::outbox::Transaction::apply) in a
+/// producer. All conditions must be true, and those that begin with `if_` see the item before the write. The name of an
+/// attribute is taken as it is, so it can be a reserved word or contain dots.
+///
+/// A mistake, such as a change of a key, fails the commit with its cause, and nothing is written.
+#[derive(Clone, derive_more::Debug)]
+#[debug("Write({:?})", table.name())]
+#[must_use = "a write does nothing until you pass it to apply"]
+pub struct Write {
+    pub(super) table: Table,
+    /// The write, or its first mistake, without payload.
+    pub(super) parts: Result<Parts, String>,
+}
+
+#[derive(Clone)]
+pub(super) struct Parts {
+    pub(super) key: Item,
+    pub(super) operation: Operation,
+    pub(super) conditions: Vec<(String, Condition)>,
+}
+
+#[derive(Clone)]
+pub(super) enum Operation {
+    /// At most one edit for each attribute.
+    Update(Vec<(String, Edit)>),
+    Put(Item),
+    Delete,
+}
+
+#[derive(Clone)]
+pub(super) enum Edit {
+    Set(AttributeValue),
+    Add { amount: BigDecimal, floor: Option<BigDecimal> },
+    Remove,
+}
+
+#[derive(Clone)]
+pub(super) enum Condition {
+    Present,
+    Missing,
+    /// An operator of DynamoDB's expressions, and its right side.
+    Compare(&'static str, AttributeValue),
+}
+
+impl Write {
+    pub(super) fn new(table: &Table, start: Result<(Item, Operation), String>) -> Self {
+        let parts = start.map(|(key, operation)| Parts { key, operation, conditions: Vec::new() });
+        Self { table: table.clone(), parts }
+    }
+
+    /// Sets an attribute. `None` is stored as `NULL`.
+    pub fn set<M>(self, name: &str, value: impl IntoAttribute<M>) -> Self {
+        self.edit(name, value.into_attribute().map(Edit::Set))
+    }
+
+    /// Adds to a number, which counts as 0 if it is missing. The amount is an integer, a float or a decimal type.
+    pub fn add<M>(self, name: &str, value: impl IntoAttribute<M>) -> Self {
+        self.edit(name, amount(value).map(|amount| Edit::Add { amount, floor: None }))
+    }
+
+    /// Subtracts from a number, which counts as 0 if it is missing.
+    pub fn subtract<M>(self, name: &str, value: impl IntoAttribute<M>) -> Self {
+        self.edit(name, amount(value).map(|amount| Edit::Add { amount: -amount, floor: None }))
+    }
+
+    /// Requires that the number of the last [`add`](Self::add) or [`subtract`](Self::subtract) is at least `floor` after
+    /// the write.
+    pub fn leaving_at_least<M>(self, floor: impl IntoAttribute<M>) -> Self {
+        self.change(|_, parts| {
+            let new = amount(floor).map_err(|problem| format!("the floor {problem}"))?;
+            let Operation::Update(edits) = &mut parts.operation else { return Err(NO_ADDITION.to_owned()) };
+            let Some((_, Edit::Add { floor, .. })) = edits.last_mut() else { return Err(NO_ADDITION.to_owned()) };
+            *floor = floor.take().max(Some(new));
+            Ok(())
+        })
+    }
+
+    /// Removes an attribute.
+    pub fn remove(self, name: &str) -> Self {
+        self.edit(name, Ok(Edit::Remove))
+    }
+
+    /// Deletes the item, which need not exist.
+    pub fn delete(self) -> Self {
+        self.change(|_, parts| match std::mem::replace(&mut parts.operation, Operation::Delete) {
+            Operation::Update(edits) if edits.is_empty() => Ok(()),
+            Operation::Delete => Ok(()),
+            Operation::Update(_) | Operation::Put(_) => Err(DELETES_AND_CHANGES.to_owned()),
+        })
+    }
+
+    /// Requires that the item exists.
+    pub fn if_exists(self) -> Self {
+        let table = self.table.clone();
+        self.if_has(&table.0.partition_key)
+    }
+
+    /// Requires that the item does not exist.
+    pub fn if_absent(self) -> Self {
+        let table = self.table.clone();
+        self.if_lacks(&table.0.partition_key)
+    }
+
+    /// Requires that the item has an attribute, which can be `NULL`.
+    pub fn if_has(self, name: &str) -> Self {
+        self.require(name, Ok(Condition::Present))
+    }
+
+    /// Requires that an attribute is missing, as it is if the item does not exist.
+    pub fn if_lacks(self, name: &str) -> Self {
+        self.require(name, Ok(Condition::Missing))
+    }
+
+    /// Requires that an attribute equals `value`. A missing attribute equals `None`.
+    pub fn if_eq<M>(self, name: &str, value: impl IntoAttribute<M>) -> Self {
+        self.compare(name, "=", value)
+    }
+
+    /// Requires the opposite of [`if_eq`](Self::if_eq).
+    pub fn if_ne<M>(self, name: &str, value: impl IntoAttribute<M>) -> Self {
+        self.compare(name, "<>", value)
+    }
+
+    /// Requires that an attribute exists and is less than `value`.
+    pub fn if_lt<M>(self, name: &str, value: impl IntoAttribute<M>) -> Self {
+        self.compare(name, "<", value)
+    }
+
+    /// Requires that an attribute exists and is at most `value`.
+    pub fn if_le<M>(self, name: &str, value: impl IntoAttribute<M>) -> Self {
+        self.compare(name, "<=", value)
+    }
+
+    /// Requires that an attribute exists and is greater than `value`.
+    pub fn if_gt<M>(self, name: &str, value: impl IntoAttribute<M>) -> Self {
+        self.compare(name, ">", value)
+    }
+
+    /// Requires that an attribute exists and is at least `value`. [`leaving_at_least`](Self::leaving_at_least) bounds
+    /// the value after the write instead.
+    pub fn if_ge<M>(self, name: &str, value: impl IntoAttribute<M>) -> Self {
+        self.compare(name, ">=", value)
+    }
+
+    fn compare<M>(self, name: &str, operator: &'static str, value: impl IntoAttribute<M>) -> Self {
+        let condition = value.into_attribute().and_then(|value| {
+            if matches!(operator, "=" | "<>") || value.is_s() || value.is_n() || value.is_b() {
+                Ok(Condition::Compare(operator, value))
+            } else {
+                Err("has no order; only strings, numbers and binary values have one".to_owned())
+            }
+        });
+        self.require(name, condition)
+    }
+
+    fn require(self, name: &str, condition: Result<Condition, String>) -> Self {
+        self.change(|_, parts| {
+            parts.conditions.push(named(name, condition)?);
+            Ok(())
+        })
+    }
+
+    fn edit(self, name: &str, edit: Result<Edit, String>) -> Self {
+        self.change(|table, parts| {
+            let (name, mut edit) = named(name, edit)?;
+            let edits = match &mut parts.operation {
+                Operation::Update(edits) => edits,
+                Operation::Put(_) => {
+                    return Err(format!("it puts a whole item and also changes {name:?}; change the struct instead"));
+                }
+                Operation::Delete => return Err(DELETES_AND_CHANGES.to_owned()),
+            };
+            if table.key_names().any(|key| key == name) {
+                return Err(format!("it changes the key {name:?}; delete the item and insert another one instead"));
+            }
+            if let Some(position) = edits.iter().position(|(edited, _)| *edited == name) {
+                edit = match (edits.remove(position).1, edit) {
+                    (Edit::Add { amount: first, floor }, Edit::Add { amount, .. }) => {
+                        Edit::Add { amount: first + amount, floor }
+                    }
+                    _ => return Err(format!("it changes {name:?} twice; keep one of the changes")),
+                };
+            }
+            edits.push((name, edit));
+            Ok(())
+        })
+    }
+
+    fn change(self, change: impl FnOnce(&Table, &mut Parts) -> Result<(), String>) -> Self {
+        let parts = self.parts.and_then(|mut parts| change(&self.table, &mut parts).map(|()| parts));
+        Self { table: self.table, parts }
+    }
+}
+
+const NO_ADDITION: &str = "leaving_at_least must directly follow add or subtract";
+const DELETES_AND_CHANGES: &str = "it deletes the item and also writes it; keep one of the two";
+
+fn named<T>(name: &str, value: Result<T, String>) -> Result<(String, T), String> {
+    if name.is_empty() {
+        return Err("the name of an attribute is empty, which DynamoDB does not allow".to_owned());
+    }
+    Ok((name.to_owned(), value.map_err(|problem| format!("the value for {name:?} {problem}"))?))
+}
