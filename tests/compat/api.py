@@ -2,13 +2,17 @@
 
 import re
 
+# Parts of a signature that have become more general: the later text, and the earlier one.
+WIDENED = {"database: impl Into<Database>": "database: Database"}
+
 
 def breaks(earlier: str, later: str) -> list[str]:
     found = []
     items = _items(later)
     for path, before in _items(earlier).items():
         after = items.get(path, "")
-        found += [f"{path}: lost `{line}`" for line in sorted(_lines(before) - _lines(after) - {"/* private fields */"})]
+        kept = _lines(after).union(*(_lines(after.replace(wider, narrower)) for wider, narrower in WIDENED.items()))
+        found += [f"{path}: lost `{line}`" for line in sorted(_lines(before) - kept - {"/* private fields */"})]
         found += [f"{path}: demands `{line}`" for line in sorted(_demands(after) - _demands(before))]
     return found
 

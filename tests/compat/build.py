@@ -7,6 +7,7 @@ crates and the `cfg`s that its manifest names. Other crates keep the features th
 import functools
 import json
 import os
+import re
 import subprocess
 import tempfile
 import tomllib
@@ -18,7 +19,6 @@ from typing import Any, TypeVar
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 OUT = ROOT / "target" / "compat"
-FIRST, RELEASE = "0d5e804", "f67e256"
 
 Crates = dict[str, Path]  # compiled libraries by the name of their package
 T = TypeVar("T")
@@ -52,14 +52,20 @@ def sources(commit: str) -> Path:
 
 
 @functools.cache
+def artifacts() -> list[dict[str, Any]]:
+    """Returns what Cargo has built, from its messages that `make` has saved."""
+    messages = [json.loads(line) for line in (OUT / "built.json").read_text().splitlines()]
+    return [each for each in messages if each["reason"] == "compiler-artifact"]
+
+
+@functools.cache
 def today() -> Crates:
-    """Returns today's libraries and their direct dependencies, from the messages of Cargo that `make` has saved."""
+    """Returns today's libraries and their direct dependencies."""
     metadata = json.loads(run("cargo", "metadata", "--format-version=1", "--all-features", "--filter-platform=host-tuple"))
     members = metadata["workspace_members"]
     direct = {each for node in metadata["resolve"]["nodes"] if node["id"] in members for each in node["dependencies"]}
     names = {package["id"]: package["name"] for package in metadata["packages"] if package["id"] in direct}
-    messages = [json.loads(line) for line in (OUT / "built.json").read_text().splitlines()]
-    built = [each for each in messages if each["reason"] == "compiler-artifact" and each["package_id"] in names]
+    built = [each for each in artifacts() if each["package_id"] in names]
     # A crate that macros use too can be compiled a second time, with fewer features.
     built.sort(key=lambda each: len(each["features"]))
     files = [(names[each["package_id"]], Path(file)) for each in built for file in each["filenames"]]
@@ -67,12 +73,13 @@ def today() -> Crates:
 
 
 def binaries_of_today() -> Path:
-    return today()["serde"].parent.parent
+    programs = (each for each in artifacts() if each["target"]["kind"] == ["bin"] and not each["profile"]["test"])
+    return Path(next(programs)["executable"]).parent
 
 
 def compile_file(source: Path, output: Path, crates: Crates, *flags: str, tool: str = "rustc", **variables: str) -> Path:
     output.parent.mkdir(parents=True, exist_ok=True)
-    folders = sorted({binaries_of_today() / "deps", *(file.parent for file in crates.values())})
+    folders = sorted({today()["serde"].parent, *(file.parent for file in crates.values())})
     arguments = [str(source), "--edition=2024", "-o", str(output), *flags, *(f"-Ldependency={folder}" for folder in folders)]
     arguments += [f"--extern={file.stem.removeprefix('lib').partition('-')[0]}={file}" for file in sorted(crates.values())]
     # The files of a commit do not change, so they are compiled again only with other dependencies.
@@ -84,12 +91,19 @@ def compile_file(source: Path, output: Path, crates: Crates, *flags: str, tool: 
     return output
 
 
+def read_manifest(folder: Path) -> dict[str, Any]:
+    """Reads a Cargo.toml. In the starter it is a Liquid template, of which the `else` branches count."""
+    [file] = [*folder.glob("Cargo.toml"), *folder.glob("{{*Cargo*}}.toml")]
+    text = re.sub(r"^\{%- if packages.*?^\{%- else %\}", "", file.read_text(), flags=re.MULTILINE | re.DOTALL)
+    return tomllib.loads(re.sub(r"^\{%.*", "", text, flags=re.MULTILINE))
+
+
 class Package:
     """A Cargo package with some of its features."""
 
     def __init__(self, folder: Path, *features: str) -> None:
         self.folder = folder
-        self.manifest: dict[str, Any] = tomllib.loads((folder / "Cargo.toml").read_text())
+        self.manifest = read_manifest(folder)
         self.name: str = self.manifest.get("lib", {}).get("name", self.manifest["package"]["name"])
         self.root: Path = folder / self.manifest.get("lib", {}).get("path", "src/lib.rs")
         self.features: dict[str, list[str]] = self.manifest.get("features", {})
@@ -131,9 +145,9 @@ def functions(commit: str, *features: str) -> list[Package]:
 
 
 @functools.cache
-def released() -> Crates:
-    """Builds the libraries of the release from its own sources."""
+def released(commit: str) -> Crates:
+    """Builds the libraries of a release from its own sources."""
     crates = today()
     for folder in ("shared/oncebox", "shared/oncebox-testing", "shared/provider-token", "events"):
-        crates = Package(sources(RELEASE) / folder, "aws", "operations").library(OUT / "released", crates)
+        crates = Package(sources(commit) / folder, "aws", "operations").library(OUT / "released" / commit, crates)
     return crates

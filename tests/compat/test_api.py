@@ -1,20 +1,18 @@
-"""Every line of the last release's public API still exists."""
+"""Every line of each release's public API still exists."""
 
 import sys
 import unittest
 
 from api import breaks
-from build import OUT, RELEASE, ROOT, Package, sources, today
+from build import OUT, ROOT, Package, sources, today
+from releases import NEWEST, RELEASES
 
 sys.path.append(str(ROOT / "shared"))
 from public_api import public_api  # noqa: E402
 
-# Parts of a signature that have become more general: today's text, and that of the release.
-WIDENED = {"database: impl Into<Database>": "database: Database"}
 
-
-def released(crate):
-    return (sources(RELEASE) / "shared" / crate / "public-api.txt").read_text()
+def released(commit, crate):
+    return (sources(commit) / "shared" / crate / "public-api.txt").read_text()
 
 
 class Api(unittest.TestCase):
@@ -23,13 +21,13 @@ class Api(unittest.TestCase):
             package = Package(ROOT / "shared" / crate, "aws", "operations")
             package.compile(package.root, OUT / "doc", today(), f"--crate-name={crate.replace('-', '_')}", tool="rustdoc")
             listed = public_api(crate, OUT / "doc")
-            for wider, narrower in WIDENED.items():
-                listed = listed.replace(wider, narrower)
-            if found := breaks(released(crate), listed):
-                self.fail("\n".join([f"{crate} breaks programs of {RELEASE}:", *found]))
+            for commit in RELEASES:
+                with self.subTest(crate=crate, release=commit):
+                    if found := breaks(released(commit, crate), listed):
+                        self.fail("\n".join([f"{crate} breaks programs of {commit}:", *found]))
 
     def test_the_comparison_tells_breaks_from_additions(self):
-        listed = released("oncebox")
+        listed = released(NEWEST, "oncebox")
         for old, new, is_break in [
             ("pub fn with_backoff(", "pub fn backoff(", True),
             ("\ntime::Clock\n", "\ntime::Watch\n", True),
@@ -38,6 +36,8 @@ class Api(unittest.TestCase):
             ("fn now(&self) -> Timestamp;", "fn now(&self) -> Timestamp;\n        fn more(&self);", True),
             ("fn now(&self) -> Timestamp;", "fn now(&self) -> Timestamp;\n\n        // Provided method\n        fn more() { ... }", False),
             ("implements Clone, Debug, Store", "implements Clone, Debug, Default, Store", False),
+            ("database: impl Into<Database>", "database: Database", True),
+            ("database: Database", "database: impl Into<Database>", False),
             ("HeldBack,", "HeldBack,\n        More,", False),
         ]:
             with self.subTest(new):

@@ -3,7 +3,8 @@
 import subprocess
 import unittest
 
-from build import FIRST, HERE, OUT, RELEASE, ROOT, Package, compile_file, for_each, sources, today
+from build import HERE, OUT, ROOT, Package, compile_file, for_each, sources, today
+from releases import FIRST, RELEASES
 
 LIBRARY = ROOT / "shared" / "oncebox"
 
@@ -27,5 +28,5 @@ class Features(unittest.TestCase):
         self.assertIn('panic = "unwind" under [profile.release]', subprocess.check_output(function, stderr=subprocess.STDOUT, text=True))
 
     def test_no_feature_of_a_release_is_gone(self):
-        for folder in (sources(RELEASE) / "shared" / "oncebox", sources(FIRST) / "shared"):
+        for folder in (sources(FIRST) / "shared", *(sources(commit) / "shared" / "oncebox" for commit in RELEASES)):
             self.assertLessEqual(set(Package(folder).features), set(Package(LIBRARY).features))

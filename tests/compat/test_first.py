@@ -3,7 +3,8 @@
 import re
 import unittest
 
-from build import FIRST, HERE, OUT, ROOT, Package, compile_file, functions, run, sources, today
+from build import HERE, OUT, ROOT, Package, compile_file, functions, run, sources, today
+from releases import FIRST
 
 BUILT = OUT / "first"
 

@@ -1,47 +1,73 @@
-"""The programs of the last release compile unchanged against today's libraries."""
+"""The programs of each release compile unchanged against today's libraries."""
 
 import functools
 import unittest
 
-from build import OUT, RELEASE, Package, for_each, functions, run, sources, today
+from build import OUT, Package, for_each, functions, run, sources, today
+from releases import NEWEST, OLDEST, RELEASES
 
-BUILT = OUT / "programs"
+
+def built(commit):
+    return OUT / "programs" / commit
 
 
 @functools.cache
-def crates():
-    events = Package(sources(RELEASE) / "events").library(BUILT, today())
-    return Package(sources(RELEASE) / "shared" / "provider-token").library(BUILT, events)
+def crates(commit):
+    events = Package(sources(commit) / "events").library(built(commit), today())
+    return Package(sources(commit) / "shared" / "provider-token").library(built(commit), events)
+
+
+def distinct(folder):
+    """Returns one release for each version of a folder. The oldest and the newest come first, because they also run their tests."""
+    by_content = {}
+    for commit in (NEWEST, OLDEST, *RELEASES):
+        by_content.setdefault(run("git", "rev-parse", f"{commit}:{folder}"), commit)
+    return list(by_content.values())
 
 
 class Programs(unittest.TestCase):
     def setUp(self):
-        self.crates = crates()
+        for_each(RELEASES, crates)
 
-    def passes(self, package, tests, crates):
-        self.assertRegex(run(package.compile(tests, BUILT / package.name / "tests", crates, "--test")), r"ok\. [1-9]\d* passed")
+    def passes(self, commit, package, tests, crates):
+        self.assertRegex(run(package.compile(tests, built(commit) / package.name / "tests", crates, "--test")), r"ok\. [1-9]\d* passed")
 
     def test_the_functions_compile_and_pass_their_tests(self):
-        def check(function):
-            function.check(BUILT, self.crates)
-            if function.root.exists():
-                self.passes(function, function.root, self.crates)
+        def check(job):
+            commit, function = job
+            function.check(built(commit), crates(commit))
+            if function.root.exists() and commit in (OLDEST, NEWEST):
+                self.passes(commit, function, function.root, crates(commit))
 
-        for_each(functions(RELEASE, "fault-injection"), check)
+        for_each([(commit, each) for commit in distinct("functions") for each in functions(commit, "fault-injection")], check)
 
     def test_the_starter_compiles_and_passes_its_tests(self):
-        starter = Package(sources(RELEASE) / "templates" / "starter")
-        starter.check(BUILT / "checked", self.crates)
-        self.passes(starter, starter.folder / "tests" / "orders.rs", starter.library(BUILT, self.crates))
+        def check(commit):
+            starter = Package(sources(commit) / "templates" / "starter")
+            starter.check(built(commit) / "checked", today())
+            if commit in (OLDEST, NEWEST):
+                self.passes(commit, starter, starter.folder / "tests" / "orders.rs", starter.library(built(commit), today()))
 
-    def test_the_tool_and_the_simulation_compile(self):
-        for_each(("infra/cli", "tests/sim"), lambda folder: Package(sources(RELEASE) / folder).check(BUILT, self.crates))
+        for_each(distinct("templates/starter"), check)
 
-    def test_the_examples_of_the_docs_and_the_tests_of_the_library_compile(self):
-        tests = Package(sources(RELEASE) / "tests", "fault-injection")
-        with_harness = tests.check(BUILT, self.crates)
+    def test_the_tool_the_kit_and_the_simulation_compile(self):
+        def check(job):
+            commit, folder = job
+            Package(sources(commit) / folder).check(built(commit) / "checked", crates(commit))
 
-        def check(name):
-            tests.compile(tests.folder / name / "main.rs", BUILT / f"{name}.rmeta", with_harness, "--test", "--emit=metadata")
+        folders = ("infra/cli", "shared/oncebox-testing", "tests/sim")
+        for_each([(commit, folder) for folder in folders for commit in distinct(folder)], check)
 
-        for_each(("docs", "consumer", "http", "relay"), check)
+    def test_the_examples_and_the_tests_of_the_library_compile(self):
+        packages = {commit: Package(sources(commit) / "tests", "fault-injection") for commit in RELEASES}
+        with_harness = {commit: tests.check(built(commit), crates(commit)) for commit, tests in packages.items()}
+
+        def check(job):
+            commit, name = job
+            main, output = packages[commit].folder / name / "main.rs", built(commit) / name / "main.rmeta"
+            packages[commit].compile(main, output, with_harness[commit], "--test", "--emit=metadata")
+
+        jobs = [(commit, name) for name in ("docs", "consumer", "http", "relay") for commit in distinct(f"tests/{name}")]
+        for commit in distinct("tests/examples"):
+            jobs += [(commit, f"examples/{main.parent.name}") for main in sources(commit).glob("tests/examples/*/main.rs")]
+        for_each(jobs, check)

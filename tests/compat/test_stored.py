@@ -1,20 +1,32 @@
-"""Builds and runs the tests in stored/, which link the last release's libraries and today's into one program."""
+"""Builds and runs the tests in stored/, which link the libraries of the releases and today's into one program."""
 
 import unittest
 
-from build import HERE, OUT, compile_file, released, run, today
+from build import HERE, OUT, compile_file, for_each, released, run, today
+from releases import RELEASES
+
+BUILT = OUT / "stored"
 
 
 class Stored(unittest.TestCase):
     def test_each_version_opens_what_the_other_wrote(self):
-        crates = {name: today()[name] for name in ("aws-sdk-dynamodb", "serde", "serde_json", "tokio")}
-        for version, libraries in (("released", released()), ("today", today())):
-            program = compile_file(
-                HERE / "stored" / "program.rs",
-                OUT / "stored" / f"lib{version}.rlib",
-                crates | {name: libraries[name] for name in ("oncebox", "oncebox-testing")},
-                *(f"--crate-name={version}", "--crate-type=lib"),
-            )
-            crates[version] = program
-        tests = compile_file(HERE / "stored" / "main.rs", OUT / "stored" / "tests", crates, "--test", f"-Ldependency={OUT / 'released'}")
+        common = {name: today()[name] for name in ("aws-sdk-dynamodb", "serde", "serde_json", "tokio")}
+        crates, comparisons, jobs = dict(common), [], []
+        for program in sorted(HERE.glob("stored/since_*.rs")):
+            commits = RELEASES[RELEASES.index(program.stem.removeprefix("since_")) :]
+            jobs += [(program, version) for version in (*commits, "today")]
+            comparisons += [f"compare!({program.stem}_with_{commit}, {program.stem}_with_today);\n" for commit in commits]
+
+        def build(job):
+            program, version = job
+            name, libraries = f"{program.stem}_with_{version}", today() if version == "today" else released(version)
+            used = common | {name: libraries[name] for name in ("oncebox", "oncebox-testing")}
+            crates[name] = compile_file(program, BUILT / f"lib{name}.rlib", used, f"--crate-name={name}", "--crate-type=lib")
+
+        for_each(RELEASES, released)
+        for_each(jobs, build)
+        (BUILT / "comparisons.rs").write_text("".join(comparisons))
+        folders = {f"-Ldependency={libraries['oncebox'].parent}" for libraries in (today(), *map(released, RELEASES))}
+        main, listed = HERE / "stored" / "main.rs", str(BUILT / "comparisons.rs")
+        tests = compile_file(main, BUILT / "tests", crates, "--test", *folders, COMPARISONS=listed)
         self.assertRegex(run(tests), r"ok\. [1-9]\d* passed")

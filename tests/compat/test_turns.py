@@ -1,4 +1,4 @@
-"""The binaries of the last release and today's take turns on the emulator, in the stack that the release's template creates."""
+"""The binaries of the oldest and the newest release take turns with today's on the emulator, in a stack from the oldest template."""
 
 import shutil
 import sys
@@ -6,7 +6,8 @@ import time
 import unittest
 from pathlib import Path
 
-from build import OUT, RELEASE, ROOT, binaries_of_today, for_each, functions, released, sources
+from build import OUT, ROOT, binaries_of_today, for_each, functions, released, sources
+from releases import NEWEST, OLDEST
 
 sys.path += [str(ROOT / "infra" / "local"), str(ROOT / "infra" / "dev")]
 import faults  # noqa: E402
@@ -18,28 +19,29 @@ from oncebox_dev.clients import depth, invoke  # noqa: E402
 from oncebox_dev.permissions import Decisions  # noqa: E402
 from up import running  # noqa: E402
 
-RELEASED = OUT / "released"
 ORDERS_PER_TURN = 5
 
 
-def build_release():
+def binaries_of(commit):
     def build(function):
-        function.compile(function.folder / "src" / "main.rs", RELEASED / function.name, function.library(RELEASED, crates))
+        function.compile(function.folder / "src" / "main.rs", folder / function.name, function.library(folder, crates))
 
-    crates = released()
-    for_each(functions(RELEASE), build)
-    (RELEASED / "examples").mkdir(exist_ok=True)
-    shutil.copy(binaries_of_today() / "examples" / "provider", RELEASED / "examples")
+    folder, crates = OUT / "released" / commit, released(commit)
+    for_each(functions(commit), build)
+    (folder / "examples").mkdir(exist_ok=True)
+    shutil.copy(binaries_of_today() / "examples" / "provider", folder / "examples")
+    return folder
 
 
 class Turns(unittest.TestCase):
     def test_nothing_is_lost_or_applied_twice_forward_and_back(self):
-        build_release()
-        template = sources(RELEASE) / "infra" / "template.yaml"
-        started = running("--providers", f"--binaries={RELEASED}", f"--template={template}", "--parameter=SweepAfterSeconds=5")
+        oldest, newest, today = binaries_of(OLDEST), binaries_of(NEWEST), binaries_of_today()
+        template = sources(OLDEST) / "infra" / "template.yaml"
+        started = running("--providers", f"--binaries={oldest}", f"--template={template}", "--parameter=SweepAfterSeconds=5")
         self.system = system = self.enterContext(started)
         self.permissions = Decisions(Path(system.permission_log))
-        deployments = [binaries_of_today(), RELEASED, binaries_of_today()]
+        # An upgrade from each release, and a rollback to each.
+        deployments = [today, newest, today, oldest]
         planned = orders.plan(ORDERS_PER_TURN * len(deployments))
         orders.seed(system, planned)
         published, accepted, copies = AuditQueue(system, "orders"), [], 0

@@ -1,28 +1,50 @@
-//! `released` and `today` are `program.rs`, compiled against the libraries of the last release and against today's.
+//! Each `since_COMMIT.rs` uses only the API of that release. `test_stored.py` compiles it against the libraries of that release, of every
+//! later one and of today, and writes one call of `compare!` for each release.
+
+use std::collections::{BTreeMap, HashMap};
 
 use aws_sdk_dynamodb::types::AttributeValue;
 
-#[tokio::test(start_paused = true)]
-async fn today_opens_what_the_release_wrote() {
-    today::open(released::write().await).await;
+type Tables = BTreeMap<&'static str, Vec<HashMap<String, AttributeValue>>>;
+
+macro_rules! compare {
+    ($released:ident, $today:ident) => {
+        mod $released {
+            #[tokio::test(start_paused = true)]
+            async fn today_opens_what_the_release_wrote() {
+                ::$today::open(::$released::write().await).await;
+            }
+
+            #[tokio::test(start_paused = true)]
+            async fn the_release_opens_what_today_wrote() {
+                ::$released::open(::$today::write().await).await;
+            }
+
+            #[tokio::test(start_paused = true)]
+            async fn today_writes_every_attribute_that_the_release_wrote() {
+                super::assert_nothing_lost(::$released::write().await, ::$today::write().await);
+            }
+        }
+    };
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_release_opens_what_today_wrote() {
-    released::open(today::write().await).await;
-}
+include!(env!("COMPARISONS"));
 
 /// Tools, alarms and programs in other languages read attributes that the library itself only writes.
-#[tokio::test(start_paused = true)]
-async fn today_writes_every_attribute_that_the_release_wrote() {
+fn assert_nothing_lost(old: Tables, new: Tables) {
     // These have a new id, a clock reading or a sentence.
     let varies = |name: &str| {
         name.ends_with("_at") || ["idempotency_key", "lease", "lease_until", "detail", "last_error"].contains(&name)
     };
-    let is_same = |name: &str, old: &AttributeValue, new: &AttributeValue| {
-        old == new || varies(name) && std::mem::discriminant(old) == std::mem::discriminant(new)
+    // Earlier releases do not compare a hash of a version that they do not know.
+    let is_later_hash = |name: &str, new: &AttributeValue| {
+        name.ends_with("_hash") && new.as_s().is_ok_and(|hash| hash.starts_with("1s:"))
     };
-    let (old, new) = (released::write().await, today::write().await);
+    let is_same = |name: &str, old: &AttributeValue, new: &AttributeValue| {
+        old == new
+            || varies(name) && std::mem::discriminant(old) == std::mem::discriminant(new)
+            || is_later_hash(name, new)
+    };
     for (table, rows) in &old {
         assert!(!rows.is_empty(), "{table}");
         for row in rows {
@@ -31,7 +53,7 @@ async fn today_writes_every_attribute_that_the_release_wrote() {
                 row.keys().filter(differs).collect::<Vec<_>>()
             });
             let closest = differences.min_by_key(Vec::len).unwrap();
-            assert!(closest.is_empty(), "{table}: the row {:?} lost or changed {closest:?}", row["pk"]);
+            assert!(closest.is_empty(), "{table}: a row lost or changed {closest:?}: {row:?}");
         }
     }
 }

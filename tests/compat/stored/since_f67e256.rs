@@ -1,4 +1,4 @@
-//! A system that writes every kind of row and marker, and later continues from them. It uses only the API of the last release.
+//! A system that writes every kind of row and marker of format 2, and later continues from them.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -1,0 +1,14 @@
+"""The releases that `make compat` guards."""
+
+# Oldest first. To add a release, add its commit.
+ALL = (
+    "0d5e804",
+    "f67e256",
+    "732a9cd",
+)
+
+# The first release has another layout, and test_first.py is its own check.
+FIRST, *RELEASES = ALL
+
+# Linking and running is slow, so only these run their tests and take turns on the emulator. Programs of the others are type-checked.
+OLDEST, NEWEST = RELEASES[0], RELEASES[-1]
