@@ -78,6 +78,11 @@ fn only_the_consumer_commits_effects() {
 }
 
 #[test]
+fn a_wrong_use_of_the_entry_is_explained() {
+    check("entry");
+}
+
+#[test]
 fn effects_must_be_returned() {
     check("effects_must_be_returned");
 }

@@ -11,6 +11,8 @@ mod dry_run;
 mod duplicates;
 mod dynamodb_errors;
 mod emitted_events;
+mod entry;
+mod entry_api;
 mod event_age;
 mod failing_dynamodb;
 mod fifo_groups;

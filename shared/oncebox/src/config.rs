@@ -2,6 +2,7 @@
 
 use std::any::type_name;
 use std::fmt;
+use std::rc::Rc;
 use std::str::FromStr;
 
 /// Reads settings and collects what is missing or invalid.
@@ -26,9 +27,11 @@ pub struct Reader {
     #[debug(skip)]
     source: Source,
     problems: Vec<String>,
+    /// Whether table names and unfilled placeholders are checked. A program that reads its own settings may never use them.
+    is_strict: bool,
 }
 
-type Source = Box<dyn Fn(&str) -> Option<String>>;
+type Source = Rc<dyn Fn(&str) -> Option<String>>;
 
 /// Names every setting that is missing or invalid, without repeating secret values.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -38,7 +41,7 @@ pub struct ConfigError(Vec<String>);
 impl Reader {
     /// Reads settings from `source`.
     pub fn new(source: impl Fn(&str) -> Option<String> + 'static) -> Self {
-        Self { source: Box::new(source), problems: Vec::new() }
+        Self { source: Rc::new(source), problems: Vec::new(), is_strict: false }
     }
 
     /// Reads settings from environment variables.
@@ -75,7 +78,7 @@ impl Reader {
 
     /// Adds a problem that another check found, worded to follow the setting's name, as in "is not set".
     pub fn report(&mut self, name: &str, problem: impl fmt::Display) {
-        self.problems.push(format!("{name} {problem}"));
+        self.add(format!("{name} {problem}"));
     }
 
     /// Returns `config` if no setting was missing or invalid.
@@ -86,21 +89,101 @@ impl Reader {
         if self.problems.is_empty() { Ok(config) } else { Err(ConfigError(self.problems)) }
     }
 
+    pub(crate) fn strict(self) -> Self {
+        Self { is_strict: true, ..self }
+    }
+
+    /// Returns a reader of the same settings, whose problems [`join`](Self::join) takes over.
+    pub(crate) fn fork(&self) -> Self {
+        Self { source: Rc::clone(&self.source), problems: Vec::new(), is_strict: self.is_strict }
+    }
+
+    pub(crate) fn join(&mut self, other: Self) {
+        other.problems.into_iter().for_each(|problem| self.add(problem));
+    }
+
+    /// Adds a problem once, although several parts of a function can read the same setting.
+    pub(crate) fn add(&mut self, problem: String) {
+        if !self.problems.contains(&problem) {
+            self.problems.push(problem);
+        }
+    }
+
+    pub(crate) fn has_problem(&self, name: &str) -> bool {
+        self.problems.iter().any(|problem| problem.split(' ').next() == Some(name))
+    }
+
+    /// Returns every problem, and `error` as the last one.
+    pub(crate) fn fail(mut self, error: &(dyn std::error::Error + 'static)) -> ConfigError {
+        match error.downcast_ref::<ConfigError>() {
+            Some(ConfigError(problems)) => problems.iter().for_each(|problem| self.add(problem.clone())),
+            None => self.add(format!("the setup failed: {}", crate::telemetry::redacted_message(error))),
+        }
+        ConfigError(self.problems)
+    }
+
+    pub(crate) fn is_set(&self, name: &str) -> bool {
+        self.find(name).is_some()
+    }
+
+    /// Reads the required name of a table, whatever the setting is called.
+    pub(crate) fn table(&mut self, name: &str) -> String {
+        let text = self.string(name);
+        let table = unquote(&text);
+        if !text.is_empty() && !is_table(table) {
+            self.report(name, NOT_A_TABLE);
+        }
+        table.to_owned()
+    }
+
     fn find(&self, name: &str) -> Option<String> {
         (self.source)(name).filter(|value| !trim(value).is_empty())
     }
 
     pub(crate) fn optional<T: FromStr<Err: fmt::Display>>(&mut self, name: &str) -> Option<T> {
         let text = self.find(name)?;
+        let names_table = name.ends_with("_TABLE");
+        if self.is_strict {
+            if let Some(placeholder) = placeholder(unquote(&text), names_table || name.ends_with("_URL")) {
+                let remedy = "fill it in, in a template with !Ref or !Sub";
+                self.report(name, format_args!("has the unfilled placeholder {placeholder} ({remedy})"));
+                return None;
+            }
+            if names_table && !is_table(unquote(&text)) {
+                self.report(name, NOT_A_TABLE);
+                return None;
+            }
+        }
         // Other strings, such as secrets, can really have quotation marks.
-        match parse_value(if name.ends_with("_TABLE") { unquote(&text) } else { &text }) {
+        match parse_value(if names_table { unquote(&text) } else { &text }) {
             Ok(value) => Some(value),
             Err(error) => {
+                let value = trim(unquote(&text));
+                let error = if value.len() < SHORTEST_SECRET { error } else { error.replace(value, "<the value>") };
                 self.report(name, format_args!("is invalid: {error}"));
                 None
             }
         }
     }
+}
+
+/// A parser's error can quote the value. A shorter value could also be a word of the error.
+const SHORTEST_SECRET: usize = 8;
+
+const NOT_A_TABLE: &str = "is invalid: use a table's ARN or its name, which has only letters, digits, '_', '-' and '.'";
+
+fn is_table(text: &str) -> bool {
+    let name = if text.starts_with("arn:") { text.split_once(":table/").map_or("", |(_, name)| name) } else { text };
+    (1..=255).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte))
+}
+
+/// Finds a `${Name}` that a template has left. Other texts, such as a greeting, can really have one among their words.
+fn placeholder(text: &str, anywhere: bool) -> Option<&str> {
+    let text = trim(text);
+    let rest = text.get(text.find("${")?..)?;
+    let found = rest.get(..=rest.find('}')?)?;
+    let is_name = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.:".contains(&byte));
+    (is_name(found.get(2..found.len() - 1)?) && (anywhere || found == text)).then_some(found)
 }
 
 /// Removes white space, and the invisible characters that editors and copying add.

@@ -42,6 +42,8 @@ pub mod dynamodb;
 pub mod effect;
 #[cfg(feature = "consumer")]
 mod engine;
+#[cfg(all(feature = "aws", any(feature = "consumer", feature = "relay")))]
+mod entry;
 pub mod event;
 #[cfg(feature = "fault-injection")]
 pub mod fault;
@@ -57,11 +59,18 @@ mod lambda;
 #[cfg(feature = "operations")]
 pub mod operations;
 pub mod outbox;
+pub mod prelude;
 pub mod quarantine;
 #[cfg(feature = "relay")]
 pub mod relay;
 pub mod telemetry;
 pub mod time;
+
+#[cfg(all(feature = "aws", any(feature = "consumer", feature = "relay")))]
+pub use entry::{ApiError, ApiRequest, Env, Function, run};
+
+/// Any error, as in the Lambda runtime.
+pub type Error = Box<dyn std::error::Error + Send + Sync>;
 
 #[doc(hidden)]
 #[allow(deprecated)]

@@ -5,6 +5,8 @@
 
 pub use crate::call::pending::{PendingCall, PendingCallError, PendingCalls, Resolution};
 pub use crate::consumer::schedule::retry_delay::check_receive_count;
+#[cfg(feature = "aws")]
+pub use crate::entry::{EnvParts, Invoke, Wired};
 pub use crate::event::identity::{event_key, event_time};
 pub use crate::inbox::applied::AppliedEvent;
 pub use crate::outbox::stored::StoredEvent;

@@ -32,6 +32,13 @@ async fn with_state(_: Message<Paid>, _: Reads, _: Arc<String>) -> Result<Effect
     Ok(Effects::new())
 }
 
+async fn not_send(_: Message<Paid>) -> Result<Effects, HandlerError> {
+    let shared = std::rc::Rc::new(());
+    std::future::ready(()).await;
+    drop(shared);
+    Ok(Effects::new())
+}
+
 fn build(database: Database) {
     let builder = || Consumer::new("c", database.clone());
     builder().on(bare_event); //~ a handler is `async fn(Message<E>) -> Result<O, HandlerError>`
@@ -40,7 +47,9 @@ fn build(database: Database) {
     builder().on(without_effects); //~ O is Effects, Change, Insert, Upsert, UpsertNext, (feature
     builder().on(without_result); //~ is not a handler
     builder().on(with_state); //~ not a handler of a consumer with the state `()`
-    Consumer::with_state("c", database.clone(), 7_u32).on(with_state); //~ `Consumer::with_state`
+    Consumer::with_state("c", database.clone(), 7_u32).on(with_state); //~ the consumer's state
+    builder().on(not_send); //~ future must be `Send`
+    builder().try_on(not_send); //~ future must be `Send`
 }
 
 fn main() {}

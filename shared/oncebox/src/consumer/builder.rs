@@ -6,19 +6,23 @@ use serde::de::DeserializeOwned;
 
 use super::apply::Processor;
 use super::batch::Inner;
+use super::config::DEFAULT_RETRY_HOURS;
 use super::handler::sealed::IntoWork;
 use super::handler::{ErrorAdapter, Handlers, TryHandler, TypedHandler};
 use super::schedule::retry_delay;
 use super::unhandled::Unhandled;
 use super::{Config, Consumer, Handler, Queue};
+use crate::config::Reader;
 use crate::decode::{Decoder, Decoders};
 use crate::dynamodb::Database;
 use crate::effect::UpsertNext;
 use crate::engine::Committer;
 use crate::event::{Envelope, Event};
-use crate::inbox::{InboxTable, InboxWindowTooShort, Retention, days};
+use crate::inbox::{InboxTable, InboxWindowTooShort, Retention, days, name_problem};
 use crate::outbox::Outbox;
 use crate::quarantine::table::Quarantine;
+
+const DEFAULT_RETRY_WINDOW: Duration = Duration::from_secs(DEFAULT_RETRY_HOURS as u64 * 3600);
 
 /// Builds a [`Consumer`].
 #[derive(derive_more::Debug)]
@@ -31,7 +35,8 @@ pub struct Builder<S = ()> {
     needs_on_unhandled: bool,
     needs_provider: bool,
     can_call: bool,
-    duplicate_handler: Option<BuildError>,
+    is_without_inbox: bool,
+    duplicate_handlers: Vec<BuildError>,
     queue: Option<Arc<dyn Queue>>,
 }
 
@@ -146,7 +151,7 @@ impl Consumer {
             unhandled: Unhandled::default(),
             quarantine: None,
             retention,
-            retry_window: Duration::from_secs(48 * 3600),
+            retry_window: DEFAULT_RETRY_WINDOW,
             last_delivery: None,
             max_receive_count: None,
             #[cfg(feature = "http")]
@@ -165,7 +170,8 @@ impl Consumer {
             needs_on_unhandled: false,
             needs_provider: false,
             can_call: false,
-            duplicate_handler: None,
+            is_without_inbox: false,
+            duplicate_handlers: Vec::new(),
             queue: None,
         }
     }
@@ -224,7 +230,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         let versions = self.inner.processor.handlers.entry(event_type).or_default();
         if versions.insert(version, Box::new(TypedHandler::<E, M, H>::new(handler))).is_some() {
             let consumer = self.inner.processor.committer.consumer.clone();
-            self.duplicate_handler = Some(BuildError::DuplicateHandler { consumer, event_type, version });
+            self.duplicate_handlers.push(BuildError::DuplicateHandler { consumer, event_type, version });
         }
         self
     }
@@ -235,8 +241,15 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         self
     }
 
-    /// Applies the settings of a consumer function.
+    /// Applies the settings of a consumer function. Call it before the other setters: it replaces the tables, the
+    /// retention, the retry window and the receive count, and logs a warning for each one that had another value.
     pub fn config(self, config: &Config) -> Self {
+        for setter in self.replaced_by(config) {
+            tracing::warn!(
+                consumer = self.inner.processor.committer.consumer,
+                "the settings replace the value of .{setter}(…); to keep it, call .{setter}(…) after .config(…)"
+            );
+        }
         let mut builder = self
             .quarantine(config.quarantine_table.as_str())
             .retention(config.retention)
@@ -247,6 +260,30 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         }
         builder.inner.processor.max_receive_count = config.max_receive_count;
         builder
+    }
+
+    /// Returns the setters whose values `config` changes. Keeping them would change what deployed programs do.
+    fn replaced_by(&self, config: &Config) -> impl Iterator<Item = &'static str> {
+        let Processor { committer, quarantine, retention, retry_window, max_receive_count, .. } = &self.inner.processor;
+        let setters = [
+            (
+                "inbox",
+                committer.inbox.as_ref().is_some_and(|inbox| Some(inbox.name()) != config.inbox_table.as_deref()),
+            ),
+            ("quarantine", quarantine.as_ref().is_some_and(|quarantine| *quarantine.table != config.quarantine_table)),
+            ("retention", ![Retention::default(), config.retention].contains(retention)),
+            ("retry_window", ![DEFAULT_RETRY_WINDOW, config.retry_window].contains(retry_window)),
+            ("max_receive_count", ![None, config.max_receive_count].contains(max_receive_count)),
+        ];
+        setters.into_iter().filter_map(|(setter, is_replaced)| is_replaced.then_some(setter))
+    }
+
+    /// Uses no inbox table, even if the settings name one. The handlers can then return only single writes, under the
+    /// preconditions of [`remember_in_items_only`](Self::remember_in_items_only).
+    pub fn without_inbox(mut self) -> Self {
+        self.inner.processor.committer.inbox = None;
+        self.is_without_inbox = true;
+        self
     }
 
     /// Sets the inbox table.
@@ -356,10 +393,17 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
 
     /// Retries an event whose type has no handler, and quarantines it in the end, unless you [`ignore`](Self::ignore) the type.
     ///
-    /// Without this, such an event is logged and acknowledged. It is then lost if its type is misspelt, or if you have rolled
-    /// back the version that handles it.
+    /// A consumer from `Env::consumer` does this already. One from [`Consumer::new`] starts with
+    /// [`acknowledge_unhandled`](Self::acknowledge_unhandled).
     pub fn retry_unhandled(self) -> Self {
         self.ignore([])
+    }
+
+    /// Logs and acknowledges every event whose type has no handler. Such an event is lost if its type is misspelt, or if you
+    /// have rolled back the version that handles it, so prefer [`ignore`](Self::ignore).
+    pub fn acknowledge_unhandled(mut self) -> Self {
+        self.inner.processor.unhandled.ignored = None;
+        self
     }
 
     /// Acknowledges events of these types, and [retries](Self::retry_unhandled) every other type that has no handler.
@@ -425,64 +469,106 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// # Errors
     /// Returns [`BuildError`] if the consumer could not work.
     pub fn build(mut self) -> Result<Consumer<S>, BuildError> {
-        let consumer = self.inner.processor.committer.consumer.clone();
-        if let Some(problem) = name_problem(&consumer) {
-            return Err(BuildError::InvalidName { name: consumer, problem });
+        match self.mistakes().into_iter().next() {
+            Some(mistake) => Err(mistake),
+            None => Ok(self.finish()),
         }
-        if let Some(error) = self.duplicate_handler {
-            return Err(error);
+    }
+
+    /// Returns everything that keeps the consumer from working, and chooses the table of pending calls.
+    fn mistakes(&mut self) -> Vec<BuildError> {
+        let processor = &mut self.inner.processor;
+        let name = processor.committer.consumer.clone();
+        let consumer = || name.clone();
+        let mut mistakes = Vec::new();
+        mistakes.extend(name_problem(&name).map(|problem| BuildError::InvalidName { name: consumer(), problem }));
+        mistakes.append(&mut self.duplicate_handlers);
+        if processor.handlers.is_empty() {
+            mistakes.push(BuildError::NoHandler(consumer()));
         }
-        if self.inner.processor.handlers.is_empty() {
-            return Err(BuildError::NoHandler(consumer));
+        if let Some(problem) = processor.decoders.problem() {
+            mistakes.push(BuildError::Decoder { consumer: consumer(), problem });
         }
-        if let Some(problem) = self.inner.processor.decoders.problem() {
-            return Err(BuildError::Decoder { consumer, problem });
+        if let Some(count) = processor.max_receive_count {
+            let fits =
+                retry_delay::check_receive_count(processor.retry_window, days(processor.retention.queue), count.get());
+            mistakes.extend(fits.err().map(|problem| BuildError::RetryWindow { consumer: consumer(), problem }));
         }
-        if let Some(count) = self.inner.processor.max_receive_count {
-            let Processor { retry_window, retention, .. } = &self.inner.processor;
-            retry_delay::check_receive_count(*retry_window, days(retention.queue), count.get())
-                .map_err(|problem| BuildError::RetryWindow { consumer: consumer.clone(), problem })?;
+        if self.needs_inbox && processor.committer.inbox.is_none() {
+            mistakes.push(BuildError::NoInbox(consumer()));
         }
-        if self.needs_inbox && self.inner.processor.committer.inbox.is_none() {
-            return Err(BuildError::NoInbox(consumer));
-        }
-        if self.forgets {
-            self.inner
-                .processor
-                .retention
-                .check()
-                .map_err(|window| BuildError::InboxWindow { consumer: consumer.clone(), window })?;
+        if let (true, Err(window)) = (self.forgets, processor.retention.check()) {
+            mistakes.push(BuildError::InboxWindow { consumer: consumer(), window });
         }
         #[cfg(feature = "http")]
-        if self.needs_provider && self.inner.processor.calls.providers.is_empty() {
-            return Err(BuildError::NoProvider(consumer));
+        if self.needs_provider && processor.calls.providers.is_empty() {
+            mistakes.push(BuildError::NoProvider(consumer()));
+        } else if let Err(problem) = processor.calls.finish(self.can_call) {
+            mistakes.push(BuildError::Calls { consumer: consumer(), problem });
+        }
+        if self.needs_on_unhandled && processor.unhandled.advance.is_none() {
+            mistakes.push(BuildError::NoOnUnhandled(consumer()));
+        }
+        mistakes
+    }
+
+    /// Adds every mistake to those of the settings. One that a setting causes is named once, after that setting.
+    pub(crate) fn report_mistakes(&mut self, settings: &mut Reader) {
+        let processor = &self.inner.processor;
+        // Single writes work without an inbox, but only under preconditions, so that must be chosen by name.
+        let wants_inbox = !self.is_without_inbox && (self.needs_inbox || !processor.committer.items_only);
+        if wants_inbox && processor.committer.inbox.is_none() {
+            settings.string("INBOX_TABLE");
         }
         #[cfg(feature = "http")]
-        if let Err(problem) = self.inner.processor.calls.finish(self.can_call) {
-            return Err(BuildError::Calls { consumer, problem });
+        if self.can_call && processor.calls.table.is_none() && processor.calls.providers.is_empty() {
+            settings.string("PENDING_CALLS_TABLE");
         }
-        if self.needs_on_unhandled && self.inner.processor.unhandled.advance.is_none() {
-            return Err(BuildError::NoOnUnhandled(consumer));
+        for mistake in self.mistakes() {
+            let setting = match mistake {
+                BuildError::NoInbox(_) => Some("INBOX_TABLE"),
+                BuildError::InboxWindow { .. } => Some("INBOX_WINDOW_DAYS"),
+                BuildError::Calls { .. } => Some("PENDING_CALLS_TABLE"),
+                _ => None,
+            };
+            if !setting.is_some_and(|setting| settings.has_problem(setting)) {
+                settings.add(mistake.to_string());
+            }
         }
+    }
+
+    /// Builds a consumer that has no mistakes.
+    pub(crate) fn finish(mut self) -> Consumer<S> {
+        self.open();
+        Consumer { inner: Arc::new(self.inner), queue: self.queue }
+    }
+
+    /// Builds it with the state inside of its handlers, so that the test kit can hold consumers of any state.
+    #[cfg(feature = "operations")]
+    pub(crate) fn finish_with_bound_state(mut self) -> Consumer {
+        self.open();
+        let Inner { processor: old, concurrency, response_time, largest_batch, last_batch } = self.inner;
+        let processor = Processor {
+            handlers: super::handler::bind_state(old.handlers, &old.state),
+            state: (),
+            committer: old.committer,
+            decoders: old.decoders,
+            unhandled: old.unhandled,
+            quarantine: old.quarantine,
+            retention: old.retention,
+            retry_window: old.retry_window,
+            last_delivery: old.last_delivery,
+            max_receive_count: old.max_receive_count,
+            calls: old.calls,
+        };
+        let inner = Inner { processor, concurrency, response_time, largest_batch, last_batch };
+        Consumer { inner: Arc::new(inner), queue: self.queue }
+    }
+
+    fn open(&mut self) {
         if self.inner.processor.committer.outbox.is_some() {
             self.inner.processor.decoders.warn_of_uninherited_extensions();
         }
         self.inner.processor.open_tables();
-        Ok(Consumer { inner: Arc::new(self.inner), queue: self.queue })
-    }
-}
-
-/// The name is part of partition keys, in which `#` separates it from the event.
-fn name_problem(name: &str) -> Option<&'static str> {
-    if name.is_empty() {
-        Some("is empty")
-    } else if name.contains('#') {
-        Some("contains '#', which separates it from the event in stored keys")
-    } else if name.len() > 255 {
-        Some("is longer than 255 bytes")
-    } else if name.chars().any(char::is_control) {
-        Some("contains a control character")
-    } else {
-        None
     }
 }

@@ -4,6 +4,9 @@ use std::time::Duration;
 use crate::config::{Reader, parse_value};
 use crate::inbox::{InboxTable, Retention};
 
+/// How long a failing message is retried unless the settings or the builder say otherwise.
+pub(super) const DEFAULT_RETRY_HOURS: u16 = 48;
+
 /// The settings of a consumer function, read from environment variables.
 ///
 /// # Examples
@@ -47,7 +50,15 @@ impl Config {
     #[must_use]
     pub fn read(reader: &mut Reader) -> Self {
         let inbox = InboxTable::read(reader);
-        Self { inbox_table: Some(inbox.name().to_owned()), inbox_attributes: inbox, ..Self::without_inbox(reader) }
+        let max_receive_count = reader.parse("MAX_RECEIVE_COUNT");
+        Self::read_rest(reader, Some(inbox), max_receive_count)
+    }
+
+    /// Reads the settings, of which only `QUARANTINE_TABLE` is required. The handlers decide whether an inbox is missing.
+    pub(crate) fn read_what_is_set(reader: &mut Reader) -> Self {
+        let inbox = reader.is_set("INBOX_TABLE").then(|| InboxTable::read(reader));
+        let max_receive_count = reader.optional("MAX_RECEIVE_COUNT");
+        Self::read_rest(reader, inbox, max_receive_count)
     }
 
     pub(super) fn inbox(&self) -> Option<InboxTable> {
@@ -57,15 +68,20 @@ impl Config {
     /// Reads the settings of a consumer without an inbox table.
     #[must_use]
     pub fn without_inbox(reader: &mut Reader) -> Self {
+        let max_receive_count = reader.parse("MAX_RECEIVE_COUNT");
+        Self::read_rest(reader, None, max_receive_count)
+    }
+
+    fn read_rest(reader: &mut Reader, inbox: Option<InboxTable>, max_receive_count: Option<NonZeroU32>) -> Self {
         Self {
-            inbox_table: None,
-            inbox_attributes: InboxTable::new(""),
+            inbox_table: inbox.as_ref().map(|inbox| inbox.name().to_owned()),
+            inbox_attributes: inbox.unwrap_or_else(|| InboxTable::new("")),
             quarantine_table: reader.string("QUARANTINE_TABLE"),
-            max_receive_count: reader.parse("MAX_RECEIVE_COUNT"),
+            max_receive_count,
             retention: Retention::read(reader),
             queue_url: reader.optional("QUEUE_URL").unwrap_or_default(),
             retry_delay: reader.optional::<String>("RETRY_DELAY").is_none_or(|value| parse_value(&value) != Ok(false)),
-            retry_window: Duration::from_secs(3600 * u64::from(reader.parse_or("RETRY_HOURS", 48_u16))),
+            retry_window: Duration::from_secs(3600 * u64::from(reader.parse_or("RETRY_HOURS", DEFAULT_RETRY_HOURS))),
         }
     }
 }

@@ -59,8 +59,10 @@ use {super::calls::Call, crate::call::ClientCall, crate::http::HttpCall};
     label = "not a handler of a consumer with the state `{S}`",
     note = "a handler is `async fn(Message<E>) -> Result<O, HandlerError>`, where E is an Event, and O is \
             Effects, Change, Insert, Upsert, UpsertNext, (feature `http`) HttpCall, ClientCall, or Either of two of them",
+    note = "the handler's future must be `Send`: do not keep an `Rc`, a `RefCell` borrow or a `std::sync::MutexGuard` \
+            across an `.await`",
     note = "add a handler with another error type, such as `anyhow::Error`, with `.try_on(handler)`",
-    note = "after the event, it can take `Reads`, and then the state that was passed to `Consumer::with_state`",
+    note = "after the event, it can take `Reads`, and then the consumer's state",
     note = "a handler with `Reads` returns Effects or a call, which recognise a repeated event whatever the handler \
             reads; any other output could apply it twice"
 )]
@@ -84,7 +86,9 @@ pub trait Handler<E, S, M>: Send + Sync + 'static {
     label = "not a handler of a consumer with the state `{S}`",
     note = "a handler is `async fn(Message<E>) -> Result<O, X>`, where O is a HandlerOutput such as Effects, and X is \
             HandlerError, anyhow::Error, a boxed error or a type that implements Error",
-    note = "after the event, it can take `Reads`, and then the state that was passed to `Consumer::with_state`"
+    note = "the handler's future must be `Send`: do not keep an `Rc`, a `RefCell` borrow or a `std::sync::MutexGuard` \
+            across an `.await`",
+    note = "after the event, it can take `Reads`, and then the consumer's state"
 )]
 pub trait TryHandler<E, S, M>: Send + Sync + 'static {
     /// What the function returns.
@@ -405,4 +409,38 @@ where
         let output = self.handler.call(self.message.clone(), reads, state);
         Box::pin(async move { output.await.map(sealed::IntoWork::into_work) })
     }
+}
+
+/// Returns handlers that have their own copy of `state`.
+#[cfg(feature = "operations")]
+pub(super) fn bind_state<S: Clone + Send + Sync + 'static>(handlers: Handlers<S>, state: &S) -> Handlers<()> {
+    struct Bound<H, S>(H, S);
+
+    impl<S: Clone + Send + Sync> AnyHandler<()> for Bound<Box<dyn AnyHandler<S>>, S> {
+        fn forgets(&self) -> bool {
+            self.0.forgets()
+        }
+
+        fn accepts(&self, data: &RawValue) -> bool {
+            self.0.accepts(data)
+        }
+
+        fn prepare(
+            &self,
+            event: &Arc<Envelope>,
+            now: Timestamp,
+            receive_count: u32,
+        ) -> Result<Box<dyn PreparedHandler<()> + '_>, Malformed> {
+            Ok(Box::new(Bound(self.0.prepare(event, now, receive_count)?, self.1.clone())))
+        }
+    }
+
+    impl<S: Clone + Send + Sync> PreparedHandler<()> for Bound<Box<dyn PreparedHandler<S> + '_>, S> {
+        fn run(&self, reads: Reads, (): ()) -> BoxFuture<'_, Result<Work, HandlerError>> {
+            self.0.run(reads, self.1.clone())
+        }
+    }
+
+    let bind = |(version, handler)| (version, Box::new(Bound(handler, state.clone())) as Box<dyn AnyHandler<()>>);
+    handlers.into_iter().map(|(event_type, versions)| (event_type, versions.into_iter().map(bind).collect())).collect()
 }

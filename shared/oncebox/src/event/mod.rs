@@ -3,6 +3,7 @@
 mod attributes;
 pub(crate) mod body;
 mod content;
+mod define;
 mod emit;
 mod envelope;
 pub(crate) mod extensions;
@@ -39,7 +40,7 @@ pub use trace::TraceContext;
 #[allow(deprecated)]
 pub use crate::deprecated::event::*;
 
-/// A type of event, such as `OrderPlaced`.
+/// A type of event, such as `OrderPlaced`. [`event!`](crate::event!) implements it in one line.
 ///
 /// # Examples
 /// ```

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::InboxTable;
 use super::key::names;
 use crate::dynamodb::attributes::{Attributes, number, string};
-use crate::dynamodb::{CancelCode, CancelReason};
+use crate::dynamodb::{CancelCode, CancelReason, Item};
 use crate::event::{bounded_key, escape_hash_sign, sha256_hex};
 
 /// Characters of a key.
@@ -165,15 +165,21 @@ impl IdempotentRequest {
     pub(crate) fn repeated(&self, reason: &CancelReason) -> Option<RepeatedRequest> {
         match reason.code {
             CancelCode::TransactionConflict => Some(RepeatedRequest::InProgress),
-            CancelCode::ConditionalCheckFailed => {
-                let stored = reason.item.as_ref()?;
-                if stored.string(names::CONTENT_HASH)? != self.body_hash {
-                    return Some(RepeatedRequest::Different);
-                }
-                Some(RepeatedRequest::Same { response: stored.string(names::RESPONSE)?.into_owned() })
-            }
+            CancelCode::ConditionalCheckFailed => self.compare(reason.item.as_ref()?),
             _ => None,
         }
+    }
+
+    pub(crate) fn item_key(&self, table: &InboxTable) -> Item {
+        table.item_key(&self.pk)
+    }
+
+    /// Compares the request with the row that has its key.
+    pub(crate) fn compare(&self, stored: &Item) -> Option<RepeatedRequest> {
+        if stored.string(names::CONTENT_HASH)? != self.body_hash {
+            return Some(RepeatedRequest::Different);
+        }
+        Some(RepeatedRequest::Same { response: stored.string(names::RESPONSE)?.into_owned() })
     }
 }
 

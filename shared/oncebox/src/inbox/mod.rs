@@ -20,3 +20,20 @@ pub(crate) use table::SORT_KEY_VALUE;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use crate::deprecated::inbox::*;
+
+/// Returns what is wrong with the name of a consumer or an API.
+///
+/// The name is part of partition keys, in which `#` separates it from the event.
+pub(crate) fn name_problem(name: &str) -> Option<&'static str> {
+    if name.is_empty() {
+        Some("is empty")
+    } else if name.contains('#') {
+        Some("contains '#', which separates it from the event in stored keys")
+    } else if name.len() > 255 {
+        Some("is longer than 255 bytes")
+    } else if name.chars().any(char::is_control) {
+        Some("contains a control character")
+    } else {
+        None
+    }
+}

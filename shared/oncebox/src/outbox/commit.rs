@@ -10,7 +10,7 @@ use tokio::time::error::Elapsed;
 use super::{Destination, Routes, Row, Transaction};
 use crate::dynamodb::{CancelCode, Database, Item, StoreError, Table, WriteError, check_size};
 use crate::event::Emit;
-use crate::inbox::{InboxTable, RepeatedRequest};
+use crate::inbox::{IdempotentRequest, InboxTable, RepeatedRequest};
 use crate::telemetry::redacted_debug;
 use crate::time::Deadline;
 
@@ -59,7 +59,8 @@ pub struct Outbox {
     pub(crate) database: Database,
     pub(crate) table: Arc<str>,
     source: Arc<str>,
-    inbox: Option<InboxTable>,
+    /// The inbox, and the database through which its rows have either stored format.
+    inbox: Option<(InboxTable, Database)>,
     region: Option<Arc<str>>,
     pub(crate) routes: Arc<Routes>,
     commit_timeout: Duration,
@@ -155,8 +156,8 @@ impl Outbox {
     /// Sets an [inbox table](Self::inbox) that has its own key and TTL names.
     #[must_use]
     pub fn inbox_in(mut self, table: InboxTable) -> Self {
-        self.database = table.open(&self.database);
-        self.inbox = Some(table);
+        let database = table.open(&self.database);
+        self.inbox = Some((table, database));
         self
     }
 
@@ -214,13 +215,15 @@ impl Outbox {
             actions.push(put);
         }
         let event_ids = rows.iter().map(|row| row.event_id.clone()).collect();
+        let mut database = &self.database;
         // Last, so that the positions of the business writes stay the caller's.
         if let Some(request) = &request {
-            let inbox = self.inbox.as_ref().ok_or_else(|| {
+            let (inbox, with_inbox) = self.inbox.as_ref().ok_or_else(|| {
                 CommitError::Invalid(
-                    "an idempotent transaction needs an inbox table; set it with Outbox::inbox".to_owned(),
+                    "an idempotent transaction needs an inbox table; set INBOX_TABLE, or call Outbox::inbox".to_owned(),
                 )
             })?;
+            database = with_inbox;
             actions.push(request.put(inbox, self.database.now()).map_err(CommitError::Invalid)?);
         }
         if actions.is_empty() {
@@ -228,7 +231,7 @@ impl Outbox {
         }
         check_size(&actions).map_err(CommitError::Invalid)?;
         let deadline = Deadline::after(self.database.now(), self.commit_timeout);
-        let sent = tokio::time::timeout(self.commit_timeout, self.database.transact(&actions, deadline)).await;
+        let sent = tokio::time::timeout(self.commit_timeout, database.transact(&actions, deadline)).await;
         let no_response =
             |elapsed: Elapsed| Err(WriteError::OutcomeUnknown { code: "timeout".to_owned(), source: elapsed.into() });
         match sent.unwrap_or_else(no_response) {
@@ -257,6 +260,13 @@ impl Outbox {
             Err(error @ WriteError::Unavailable { .. }) => Err(self.unavailable(error, deadline)),
             Err(source @ WriteError::OutcomeUnknown { .. }) => Err(CommitError::OutcomeUnknown { event_ids, source }),
         }
+    }
+
+    /// Returns the error that a commit of `request` would get because of an earlier one with its key.
+    pub(crate) async fn find_request(&self, request: &IdempotentRequest) -> Result<Option<CommitError>, StoreError> {
+        let Some((inbox, database)) = &self.inbox else { return Ok(None) };
+        let row = database.get(inbox.name(), request.item_key(inbox)).await?;
+        Ok(row.and_then(|row| request.compare(&row)).map(CommitError::from))
     }
 
     fn unavailable(&self, error: WriteError, deadline: Deadline) -> CommitError {

@@ -1,6 +1,7 @@
 use super::{Destination, Outbox, Routes};
 use crate::config::Reader;
 use crate::dynamodb::Database;
+use crate::inbox::InboxTable;
 
 /// The settings of a producer, read from environment variables.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,20 +17,32 @@ pub struct Config {
     pub publish_directly: bool,
     /// `OUTBOX_KEEP_DAYS`, default 0, as for the relay: how long published rows are kept.
     pub keep_days: u16,
+    /// `INBOX_TABLE`, which only idempotent transactions need.
+    inbox: Option<InboxTable>,
 }
 
 impl Config {
-    /// Reads the settings.
+    /// Reads the settings. If `INBOX_TABLE` is set, the outbox can commit [idempotent](super::Transaction::idempotent)
+    /// transactions.
     #[must_use]
     pub fn read(reader: &mut Reader) -> Self {
+        Self::read_with_source(reader, None)
+    }
+
+    /// Reads the settings, of which `EVENT_SOURCE` is optional if there is a `default_source`.
+    pub(crate) fn read_with_source(reader: &mut Reader, default_source: Option<&str>) -> Self {
         let config = Self {
             table: reader.string("OUTBOX_TABLE"),
-            source: reader.string("EVENT_SOURCE"),
+            source: match default_source {
+                Some(source) => reader.parse_or("EVENT_SOURCE", source.to_owned()),
+                None => reader.string("EVENT_SOURCE"),
+            },
             routes: reader.parse("ROUTES").unwrap_or_default(),
             publish_directly: reader.switch("PUBLISH_DIRECTLY", false),
             keep_days: reader.parse_or("OUTBOX_KEEP_DAYS", 0),
+            inbox: reader.is_set("INBOX_TABLE").then(|| InboxTable::read(reader)),
         };
-        if config.publish_directly && config.routes.all().all(Destination::is_fifo) {
+        if config.publish_directly && !reader.has_problem("ROUTES") && config.routes.all().all(Destination::is_fifo) {
             reader.report(
                 "PUBLISH_DIRECTLY",
                 "is on, but ROUTES has only FIFO destinations, to which the relay publishes",
@@ -51,6 +64,10 @@ impl Config {
     }
 
     pub(crate) fn new_outbox(&self, database: Database) -> Outbox {
-        Outbox::new(database, self.table.as_str(), self.source.as_str()).routes(self.routes.clone())
+        let outbox = Outbox::new(database, self.table.as_str(), self.source.as_str()).routes(self.routes.clone());
+        match self.inbox.clone() {
+            Some(inbox) => outbox.inbox_in(inbox),
+            None => outbox,
+        }
     }
 }

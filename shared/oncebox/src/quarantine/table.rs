@@ -80,7 +80,7 @@ impl LargeText {
 #[derive(Debug, Clone)]
 pub struct Quarantine {
     pub(crate) database: Database,
-    pub(super) table: Arc<str>,
+    pub(crate) table: Arc<str>,
 }
 
 /// A message in the quarantine table.

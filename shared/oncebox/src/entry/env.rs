@@ -1,0 +1,272 @@
+use std::cell::{RefCell, RefMut};
+use std::fmt::Display;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use aws_config::SdkConfig;
+
+use super::function::Function;
+use crate::config::{ConfigError, Reader};
+#[cfg(feature = "consumer")]
+use crate::consumer::{self, Builder, Consumer, Queue};
+use crate::dynamodb::{Database, Table};
+#[cfg(feature = "http")]
+use crate::http::{self, HttpTransport, Provider, Transport};
+use crate::outbox::{self, Outbox};
+#[cfg(feature = "relay")]
+use crate::relay::{self, Publisher, Relay, Sweeper};
+
+/// The settings and clients of a function, from which it is wired. [`run`](crate::run) and the test kit create it.
+///
+/// A method that reads a missing or invalid setting returns a placeholder. The function then does not start, and one
+/// error lists every mistake.
+#[derive(derive_more::Debug)]
+#[debug("Env")]
+pub struct Env {
+    /// It also keeps handlers from capturing the `Env`, whose mistakes nobody would report after the start.
+    settings: RefCell<Reader>,
+    /// Its `settings` have moved to the field above.
+    parts: EnvParts,
+}
+
+/// What an [`Env`] consists of. The test kit replaces the clients, each of which calls AWS or the provider if it is `None`.
+#[derive(derive_more::Debug)]
+#[debug("EnvParts")]
+#[non_exhaustive]
+pub struct EnvParts {
+    /// The settings.
+    pub settings: Reader,
+    /// The tables and the clock.
+    pub database: Database,
+    /// What [`Env::aws`] returns.
+    pub aws: SdkConfig,
+    /// The queue of a consumer.
+    #[cfg(feature = "consumer")]
+    pub queue: Option<Arc<dyn Queue>>,
+    /// The transport of all HTTP providers.
+    #[cfg(feature = "http")]
+    pub transport: Option<Arc<dyn Transport>>,
+    /// The publisher of the relay, of the sweeper and of direct publishing.
+    #[cfg(feature = "relay")]
+    pub publisher: Option<Arc<dyn Publisher>>,
+    /// Is called with the name and the keys of each table that [`Env::table`] returns.
+    pub on_table: Option<OnTable>,
+}
+
+type OnTable = Box<dyn Fn(&str, &[&str])>;
+
+impl EnvParts {
+    /// Creates the parts with the real clients.
+    #[must_use]
+    pub fn new(settings: Reader, database: Database, aws: SdkConfig) -> Self {
+        Self {
+            settings,
+            database,
+            aws,
+            #[cfg(feature = "consumer")]
+            queue: None,
+            #[cfg(feature = "http")]
+            transport: None,
+            #[cfg(feature = "relay")]
+            publisher: None,
+            on_table: None,
+        }
+    }
+
+    /// Wires a function as [`run`](crate::run) does, and returns it instead of serving it.
+    ///
+    /// # Errors
+    /// Returns [`ConfigError`] with every mistake.
+    #[cfg(feature = "operations")]
+    pub async fn wire<F: Function<M>, M>(
+        self,
+        wire: impl FnOnce(&'static Env) -> F,
+    ) -> Result<super::Wired, ConfigError> {
+        self.prepare(wire).await.map(super::Ready::into_wired)
+    }
+
+    pub(super) async fn prepare<F: Function<M>, M>(
+        mut self,
+        wire: impl FnOnce(&'static Env) -> F,
+    ) -> Result<F::Ready, ConfigError> {
+        let no_settings = || Reader::new(|_| None);
+        let settings = std::mem::replace(&mut self.settings, no_settings()).strict();
+        // The result of `fn(&Env) -> impl Function` borrows its argument, so only a lifetime that `wire` can name will do.
+        let env: &'static Env = Box::leak(Box::new(Env { settings: settings.into(), parts: self }));
+        let function = wire(env).prepare(env).await;
+        let settings = env.settings.replace(no_settings());
+        match function {
+            Ok(function) => settings.finish(function),
+            Err(error) => Err(settings.fail(&*error)),
+        }
+    }
+}
+
+impl Env {
+    /// Starts to build a consumer whose handlers can take `state` as their last argument. Add the handlers with
+    /// [`on`](Builder::on), and return the builder.
+    ///
+    /// `name` begins the key of every inbox row, so a renamed consumer applies redelivered events again. An event without a
+    /// handler is retried, unless you [`ignore`](Builder::ignore) its type.
+    ///
+    /// | Setting | Meaning |
+    /// |---|---|
+    /// | `INBOX_TABLE`, `QUARANTINE_TABLE` | Required. |
+    /// | `OUTBOX_TABLE`, `ROUTES` | Let handlers emit events. Their source is `EVENT_SOURCE`, or else `name`. |
+    /// | `PENDING_CALLS_TABLE` | Lets handlers return calls. |
+    /// | `CONSUMER_NAME` | If it is set, it must be `name`. |
+    /// | `MAX_RECEIVE_COUNT` | If it is set, it must fit the retry window. |
+    ///
+    /// The other settings of [`consumer::Config`] and [`outbox::Config`] apply too.
+    #[cfg(feature = "consumer")]
+    pub fn consumer<S: Clone + Send + Sync + 'static>(&self, name: &str, state: S) -> Builder<S> {
+        if let Some(stated) = self.optional("CONSUMER_NAME").filter(|stated| stated != name) {
+            self.report(
+                "CONSUMER_NAME",
+                format_args!(
+                    "is {stated:?}, but the code names the consumer {name:?}; use the name that its inbox rows have in both"
+                ),
+            );
+        }
+        let config = self.read(consumer::Config::read_what_is_set);
+        let mut builder = Consumer::with_state(name, self.database(), state).config(&config).retry_unhandled();
+        if self.optional("OUTBOX_TABLE").is_some() {
+            builder = builder.outbox(self.outbox_of(Some(name)));
+        }
+        #[cfg(feature = "http")]
+        if let Some(table) = self.optional("PENDING_CALLS_TABLE") {
+            builder = builder.pending_calls(table);
+        }
+        match &self.parts.queue {
+            Some(queue) => builder.queue(Arc::clone(queue)),
+            None => builder,
+        }
+    }
+
+    /// Returns the relay, with the settings of [`relay::Config`]. Its whole `main` is `oncebox::run(Env::relay)`.
+    #[cfg(feature = "relay")]
+    #[must_use]
+    pub fn relay(&self) -> Relay {
+        self.read(relay::Config::read).relay(self.database(), self.publisher())
+    }
+
+    /// Returns the sweeper, with the settings of [`relay::Config`].
+    #[cfg(feature = "relay")]
+    #[must_use]
+    pub fn sweeper(&self) -> Sweeper {
+        self.read(relay::Config::read).sweeper(self.database(), self.publisher())
+    }
+
+    /// Returns the table that `setting` names, with its partition key and its optional sort key.
+    #[must_use]
+    pub fn table<const N: usize>(&self, setting: &str, keys: [&str; N]) -> Table {
+        let name = self.read(|settings| settings.table(setting));
+        if let Some(on_table) = self.parts.on_table.as_ref().filter(|_| !name.is_empty()) {
+            on_table(&name, &keys);
+        }
+        Table::new(name, keys)
+    }
+
+    /// Reads a required setting of your own.
+    #[must_use]
+    pub fn setting<T: FromStr<Err: Display> + Default>(&self, name: &str) -> T {
+        self.read(|settings| settings.parse(name)).unwrap_or_default()
+    }
+
+    /// Reads a setting of your own, or returns `default` if it is not set. An invalid value is a mistake.
+    #[must_use]
+    pub fn setting_or<T: FromStr<Err: Display>>(&self, name: &str, default: T) -> T {
+        self.read(|settings| settings.parse_or(name, default))
+    }
+
+    /// Lends the [`Reader`] of the settings, for a type without a default or to [report](Reader::report) a mistake.
+    pub fn read<T>(&self, read: impl FnOnce(&mut Reader) -> T) -> T {
+        // `read` gets a reader of its own, so that it can call this `Env` too.
+        let mut reader = self.settings.borrow().fork();
+        let value = read(&mut reader);
+        self.settings.borrow_mut().join(reader);
+        value
+    }
+
+    /// Returns the HTTP provider at `{name}_URL`, for [`Builder::http`]. See [`http::Config::read`] for its settings.
+    #[cfg(feature = "http")]
+    #[must_use]
+    pub fn provider(&self, name: &str) -> Provider {
+        let transport = self.parts.transport.clone().unwrap_or_else(|| match HttpTransport::new() {
+            Ok(transport) => Arc::new(transport),
+            Err(_) => {
+                self.report(&format!("{name}_URL"), "cannot be called, because the machine has no root certificates");
+                Arc::new(NoTransport)
+            }
+        });
+        self.read(|settings| http::Config::read(settings, name)).provider(transport)
+    }
+
+    /// Returns the outbox with the settings of [`outbox::Config`], for a function that you [`serve`](Self::serve) yourself.
+    #[must_use]
+    pub fn outbox(&self) -> Outbox {
+        self.outbox_of(None)
+    }
+
+    /// Returns the database, which has the tables and the clock.
+    #[must_use]
+    pub fn database(&self) -> Database {
+        self.parts.database.clone()
+    }
+
+    /// Returns the configuration for your own SDK clients, as in `aws_sdk_s3::Client::new(env.aws())`. See
+    /// [`aws::config`](crate::aws::config) for its timeouts.
+    #[must_use]
+    pub fn aws(&self) -> &SdkConfig {
+        &self.parts.aws
+    }
+
+    /// Returns the outbox, whose events have `default_source` unless `EVENT_SOURCE` is set.
+    pub(super) fn outbox_of(&self, default_source: Option<&str>) -> Outbox {
+        let config = self.read(|settings| outbox::Config::read_with_source(settings, default_source));
+        #[cfg(feature = "relay")]
+        return config.outbox_with_publisher(self.database(), || self.publisher());
+        #[cfg(not(feature = "relay"))]
+        {
+            if config.publish_directly {
+                tracing::warn!(
+                    "PUBLISH_DIRECTLY is on, but needs the feature relay of oncebox; the relay publishes the events"
+                );
+            }
+            config.new_outbox(self.database())
+        }
+    }
+
+    #[cfg(feature = "relay")]
+    fn publisher(&self) -> Arc<dyn Publisher> {
+        self.parts.publisher.clone().unwrap_or_else(|| crate::aws::publisher(self.aws()))
+    }
+
+    pub(super) fn optional(&self, name: &str) -> Option<String> {
+        self.read(|settings| settings.optional(name))
+    }
+
+    pub(super) fn report(&self, name: &str, problem: impl Display) {
+        self.mistakes().report(name, problem);
+    }
+
+    pub(super) fn mistakes(&self) -> RefMut<'_, Reader> {
+        self.settings.borrow_mut()
+    }
+}
+
+/// The placeholder of a transport that could not be created.
+#[cfg(feature = "http")]
+#[derive(Debug)]
+struct NoTransport;
+
+#[cfg(feature = "http")]
+impl Transport for NoTransport {
+    fn send(
+        &self,
+        _: reqwest::Request,
+        _: usize,
+    ) -> futures::future::BoxFuture<'_, Result<http::Response, http::TransportError>> {
+        Box::pin(async { Err(http::TransportError::NotSent("the machine has no root certificates".into())) })
+    }
+}

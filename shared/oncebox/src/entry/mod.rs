@@ -1,0 +1,83 @@
+//! The short way to a Lambda function: [`run`] gives an [`Env`] to your code, and serves the [`Function`] that it returns.
+//!
+//! This is a layer above the other modules, and none of them knows it. `Env` never fails while it reads settings. It
+//! notes each mistake and returns a placeholder, so that one error can list them all before anything is served.
+
+mod api;
+mod caller;
+mod env;
+mod function;
+mod producer;
+
+use std::process::exit;
+
+pub use api::{ApiError, ApiRequest};
+pub use env::{Env, EnvParts};
+pub use function::Function;
+#[cfg(feature = "operations")]
+pub use function::Wired;
+use function::sealed::Ready;
+pub use producer::Invoke;
+
+use crate::config::Reader;
+use crate::telemetry::redacted_message;
+use crate::{Error, aws, telemetry};
+
+/// Runs a consumer, a producer, the relay or the sweeper as a Lambda function. Call it from `main`.
+///
+/// It starts logging and an async runtime, creates the AWS clients, and calls `wire` once. If a setting is missing or
+/// invalid, or the function could not work, it logs one error that lists every mistake and exits with status 1.
+///
+/// `wire` can be async, and it can return a `Result`. As a named function, you can give it to the test kit too.
+///
+/// # Examples
+/// ```no_run
+/// use oncebox::prelude::*;
+///
+/// # #[derive(serde::Serialize, serde::Deserialize)] struct OrderPlaced { order_id: String }
+/// # oncebox::event!(OrderPlaced = "OrderPlaced", aggregate "Order", id order_id);
+/// # async fn charge(_: Message<OrderPlaced>) -> Result<Effects, HandlerError> { Ok(Effects::new()) }
+/// pub fn billing(env: &Env) -> impl Function {
+///     env.consumer("billing", ()).on(charge)
+/// }
+///
+/// fn main() {
+///     oncebox::run(billing)
+/// }
+/// ```
+pub fn run<F: Function<M>, M>(wire: impl FnOnce(&'static Env) -> F) -> ! {
+    telemetry::init();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.unwrap_or_else(|error| cannot_start(&redacted_message(&error)));
+    runtime.block_on(async {
+        let aws = aws::config().await;
+        let parts = EnvParts::new(Reader::from_env(), aws::database(&aws), aws);
+        let function = parts.prepare(wire).await.unwrap_or_else(|error| cannot_start(&error.to_string()));
+        if !is_in_lambda() {
+            cannot_start(
+                "its settings are valid, but it runs only in Lambda, or with `make dev` or `cargo lambda watch`",
+            );
+        }
+        stop(function.serve().await)
+    })
+}
+
+fn is_in_lambda() -> bool {
+    std::env::var_os("AWS_LAMBDA_RUNTIME_API").is_some()
+}
+
+/// Writes one line, because CloudWatch Logs would make an entry of each.
+fn cannot_start(error: &str) -> ! {
+    if is_in_lambda() && tracing::event_enabled!(tracing::Level::ERROR) {
+        tracing::error!(error, "the function cannot start");
+    } else {
+        eprintln!("the function cannot start: {error}");
+    }
+    exit(1)
+}
+
+fn stop(result: Result<(), Error>) -> ! {
+    let Err(error) = result else { exit(0) };
+    tracing::error!(error = redacted_message(&*error), "the function has stopped");
+    exit(1)
+}

@@ -1,0 +1,86 @@
+//! A handler of any Lambda event, with an outbox.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use lambda_runtime::Diagnostic;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::function::function;
+use super::{Env, Function};
+use crate::dynamodb::Database;
+use crate::outbox::Outbox;
+use crate::telemetry::redacted_message;
+use crate::{Error, lambda};
+
+/// Calls a producer with the JSON of a Lambda event, and returns its response.
+pub type Invoke = Arc<dyn Fn(&str) -> BoxFuture<'static, Result<Value, Error>> + Send + Sync>;
+
+#[derive(derive_more::Debug)]
+#[debug("Producer")]
+pub(super) struct Producer {
+    pub(super) database: Database,
+    pub(super) invoke: Invoke,
+}
+
+function!(Producer, |this| this.run(), super::Wired::Producer(this.invoke));
+
+impl Producer {
+    async fn run(self) -> Result<(), Error> {
+        let failed = |error: Error| Diagnostic {
+            error_type: "Oncebox.ProducerFailed".to_owned(),
+            error_message: redacted_message(&*error),
+        };
+        lambda::run(&self.database, |event, _| (self.invoke)(event.get()).map(|result| result.map_err(failed))).await
+    }
+}
+
+impl Env {
+    /// Returns a producer that calls `handler` with each Lambda event, the [`Outbox`] and `state`.
+    ///
+    /// It needs `OUTBOX_TABLE`, `ROUTES` and `EVENT_SOURCE`, and for [idempotent](crate::outbox::Transaction::idempotent)
+    /// transactions `INBOX_TABLE`. An error fails the invocation, with the message of [`redacted_message`].
+    ///
+    /// # Examples
+    /// ```no_run
+    /// use oncebox::prelude::*;
+    ///
+    /// # #[derive(serde::Serialize, serde::Deserialize)] struct OrderPlaced { order_id: String }
+    /// # oncebox::event!(OrderPlaced = "OrderPlaced", aggregate "Order", id order_id);
+    /// async fn place(order: OrderPlaced, outbox: Outbox, (): ()) -> Result<(), Error> {
+    ///     outbox.commit(Transaction::new().emit(order)).await?;
+    ///     Ok(())
+    /// }
+    ///
+    /// oncebox::run(|env| env.producer((), place))
+    /// ```
+    pub fn producer<S, H, E, Fut, R, X>(&self, state: S, handler: H) -> impl Function + use<S, H, E, Fut, R, X>
+    where
+        S: Clone + Send + Sync + 'static,
+        H: Fn(E, Outbox, S) -> Fut + Send + Sync + 'static,
+        E: DeserializeOwned,
+        Fut: Future<Output = Result<R, X>> + Send + 'static,
+        R: Serialize,
+        X: Into<Error>,
+    {
+        let outbox = self.outbox();
+        let invoke: Invoke = Arc::new(move |event| {
+            let response = serde_json::from_str(event).map(|event| handler(event, outbox.clone(), state.clone()));
+            Box::pin(async move {
+                let response = response.map_err(|error| {
+                    format!("the Lambda event does not fit {}: {}", std::any::type_name::<E>(), without_payload(&error))
+                })?;
+                Ok(serde_json::to_value(response.await.map_err(Into::into)?)?)
+            })
+        });
+        Producer { database: self.database(), invoke }
+    }
+}
+
+/// The name of a missing field comes from the code, but any other message can quote the event.
+fn without_payload(error: &serde_json::Error) -> String {
+    Some(error.to_string()).filter(|text| text.starts_with("missing field")).unwrap_or_else(|| redacted_message(error))
+}

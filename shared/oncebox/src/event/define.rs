@@ -1,0 +1,50 @@
+/// Implements [`Event`](crate::event::Event) for a type that has serde's `Serialize` and `Deserialize`.
+///
+/// The names are stored and sent, so they are written out and stay when you rename the type. `id` is the field that
+/// identifies the aggregate, of any type with `Display`. The schema version is 1 unless you name another.
+///
+/// # Examples
+/// ```
+/// use oncebox::prelude::*;
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Serialize, Deserialize)]
+/// struct OrderPlaced {
+///     order_id: String,
+/// }
+/// oncebox::event!(OrderPlaced = "OrderPlaced", aggregate "Order", id order_id);
+///
+/// #[derive(Serialize, Deserialize)]
+/// struct OrderPlacedV2 {
+///     order: OrderPlaced,
+/// }
+/// oncebox::event!(OrderPlacedV2 = "OrderPlaced", aggregate "Order", id order.order_id, version 2);
+///
+/// let event = OrderPlacedV2 { order: OrderPlaced { order_id: "o-1".into() } };
+/// assert_eq!((OrderPlacedV2::SCHEMA_VERSION, &*event.aggregate_id()), (2, "o-1"));
+/// ```
+///
+/// An empty name, or an aggregate with `#`, does not compile.
+#[macro_export]
+macro_rules! event {
+    ($type:ty = $name:expr, aggregate $aggregate:expr, id $($field:ident).+ $(, version $version:expr)? $(,)?) => {
+        const _: () = {
+            let (name, mut aggregate): (&str, _) = ($name, str::as_bytes($aggregate));
+            ::std::assert!(!name.is_empty() && !aggregate.is_empty(), "the event type and the aggregate must not be empty");
+            while let [first, rest @ ..] = aggregate {
+                ::std::assert!(*first != b'#', "the aggregate must not contain '#', which separates it from its id");
+                aggregate = rest;
+            }
+        };
+
+        impl $crate::event::Event for $type {
+            const TYPE: &'static str = $name;
+            const AGGREGATE_TYPE: &'static str = $aggregate;
+            $(const SCHEMA_VERSION: u32 = $version;)?
+
+            fn aggregate_id(&self) -> ::std::borrow::Cow<'_, str> {
+                ::std::borrow::Cow::Owned(::std::string::ToString::to_string(&self.$($field).+))
+            }
+        }
+    };
+}

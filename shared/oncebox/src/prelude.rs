@@ -1,0 +1,14 @@
+//! The names that most functions need: `use oncebox::prelude::*;`.
+
+pub use crate::Error;
+#[cfg(feature = "consumer")]
+pub use crate::consumer::{HandlerError, Permanent};
+pub use crate::dynamodb::Table;
+#[cfg(feature = "consumer")]
+pub use crate::effect::{Effects, OnConditionFailed, Reads};
+pub use crate::event::{Emit, Event, Message};
+#[cfg(feature = "http")]
+pub use crate::http::{HttpCall, OnUnknown, Request, Response};
+pub use crate::outbox::{CommitError, Outbox, Transaction};
+#[cfg(all(feature = "aws", any(feature = "consumer", feature = "relay")))]
+pub use crate::{ApiError, ApiRequest, Env, Function};
