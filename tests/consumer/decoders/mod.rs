@@ -1,6 +1,7 @@
 //! Messages that are not CloudEvents.
 
 mod aws_services;
+mod deployments;
 mod forms;
 mod plain_json;
 mod random;

@@ -108,7 +108,7 @@ async fn a_call_with_an_unknown_outcome_is_resolved_without_the_decoder() {
     assert_eq!(message.reason, Reason::Unknown);
     let calls = PendingCalls::new(database.clone(), "pending-calls");
     let call = calls.find(&message).await.unwrap();
-    message.decoded_hash = Some("1:other".to_owned());
+    (message.reason, message.decoded_hash) = (Reason::Permanent, Some("1:other".to_owned()));
     assert!(matches!(calls.find(&message).await, Err(PendingCallError::OtherEvent)));
     calls.resolve(&call, Resolution::Executed(Response::new(200, "")), soon()).await.unwrap();
 

@@ -9,7 +9,7 @@ use super::response::Response;
 use super::withdrawn::{incomplete, unknown, withdrawn};
 use crate::dynamodb::{Item, WriteError};
 use crate::effect::Reads;
-use crate::engine::{Attempt, Committer, Delivery, MAX_RUNS, Verdict, id_reused, out_of_runs};
+use crate::engine::{Attempt, Committer, Delivery, MAX_RUNS, Verdict, id_reused, id_reused_by, out_of_runs};
 use crate::inbox::{InboxKey, TransactionFailure};
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
@@ -206,7 +206,7 @@ impl Execution<'_> {
     /// Returns the call of an earlier delivery if this one can continue it.
     fn take_over(&self, mut existing: PendingCall) -> Result<PendingCall, Verdict> {
         if existing.is_of_other_event(self.delivery.event) {
-            return Err(id_reused());
+            return Err(id_reused_by("has a pending call"));
         }
         let now = self.committer.database.now();
         let remaining = existing.lease_until.saturating_sub(now.as_millisecond());

@@ -15,7 +15,7 @@ use crate::event::{Envelope, is_other_content};
 use crate::format1::{self, StoredCall};
 use crate::quarantine::table::Quarantine;
 use crate::quarantine::table::{Entry, QuarantineError};
-use crate::quarantine::{QuarantinedMessage, truncate};
+use crate::quarantine::{QuarantinedMessage, Reason, truncate};
 use crate::time::Deadline;
 
 /// Bytes of the last error that are kept.
@@ -310,7 +310,8 @@ impl PendingCalls {
     pub async fn find(&self, message: &QuarantinedMessage) -> Result<PendingCall, PendingCallError> {
         if let (Some(key), Some(hash)) = (&message.event_key, &message.decoded_hash) {
             let call = self.find_by_key(&message.owner, key).await?;
-            return if is_other_content(&call.content_hash, hash) {
+            // Only the consumer can run the decoder, and it reports an unknown outcome only for the event's own call.
+            return if message.reason != Reason::Unknown && is_other_content(&call.content_hash, hash) {
                 Err(PendingCallError::OtherEvent)
             } else {
                 Ok(call)

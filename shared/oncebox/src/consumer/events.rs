@@ -43,6 +43,6 @@ impl<S> Processor<S> {
         if handler.is_some_and(|handler| !handler.accepts(&event.data)) {
             std::mem::swap(event, &mut other);
         }
-        event.alternative_hash = Some(other.content_hash());
+        event.origin.other_form = Some(other.data);
     }
 }

@@ -103,7 +103,8 @@ impl Decoder {
     }
 }
 
-fn identified(event: Envelope) -> Result<Arc<Envelope>, Malformed> {
+fn identified(mut event: Envelope) -> Result<Arc<Envelope>, Malformed> {
+    event.origin.subject_place = Some("function".to_owned());
     let required = [("id", &event.id), ("source", &event.source), ("type", &event.event_type)];
     match required.iter().find(|(_, value)| value.trim().is_empty()) {
         Some((name, _)) => Err(Malformed::Explained(format!("the decoding function returned an event with no {name}"))),

@@ -114,6 +114,20 @@ impl Field {
         }
     }
 
+    /// Returns a text that differs between places. Stored hashes depend on it.
+    pub(super) fn signature(&self) -> String {
+        let parts = self.places().into_iter().map(|place| match place {
+            Place::Pointer(pointer) => pointer.clone(),
+            Place::Attribute(name) => format!("attribute {name}"),
+            Place::Constant(value) => format!("constant {value}"),
+            Place::Inside(_, pointer) => format!("at {pointer}"),
+            Place::Base64(_) => "base64".to_owned(),
+            Place::Before(_, separator) => format!("before {separator}"),
+            Place::Joined(fields) => format!("join {}", fields.len()),
+        });
+        parts.collect::<Vec<_>>().join("\n")
+    }
+
     pub(super) fn is_blank(&self) -> bool {
         matches!(&self.0, Place::Constant(value) if value.trim().is_empty())
     }

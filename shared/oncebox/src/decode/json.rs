@@ -9,7 +9,7 @@ use super::field::{Field, attribute, constant, pointer};
 use super::message::RawMessage;
 use crate::event::body::event_bus_detail;
 use crate::event::extensions::is_valid_name;
-use crate::event::{Envelope, lenient};
+use crate::event::{Envelope, Origin, lenient};
 
 /// A decoder for JSON, which [`json()`] and [`event_bridge`] create.
 #[derive(Debug, Clone)]
@@ -263,18 +263,22 @@ impl Json {
             let version = lenient::whole_number(&version).and_then(|version| version.try_into().ok());
             event.schema_version = version.ok_or_else(|| invalid(&self.schema_version, "a whole number"))?;
         }
-        event.has_bus_event = event_bus_detail(event.data.get()).is_some();
-        event.alternative_hash = self.hash_with_other_id_form(&event);
+        event.origin = Origin {
+            other_form: self.data_with_other_id_form(&event),
+            is_bus_event: event_bus_detail(event.data.get()).is_some(),
+            subject_place: Some(self.subject.as_ref().map(Field::signature).unwrap_or_default()),
+            body: (event.data.get() != root.get()).then(|| root.to_owned()),
+        };
         Ok(event)
     }
 
-    /// Returns the content hash of a copy whose data has the id as `"7"` instead of `7`, or the other way round.
-    fn hash_with_other_id_form(&self, event: &Envelope) -> Option<String> {
+    /// Returns the data of a copy that has the id as `"7"` instead of `7`, or the other way round.
+    fn data_with_other_id_form(&self, event: &Envelope) -> Option<Box<RawValue>> {
         let number: u64 = event.id.parse().ok()?;
         let place = self.id.as_ref()?.pointer_within(&self.data)?;
         let mut data: Value = serde_json::from_str(event.data.get()).ok()?;
         let id = data.pointer_mut(place)?;
         *id = if id.is_string() { Value::from(number) } else { Value::from(event.id.as_str()) };
-        Some(Envelope { data: to_raw_value(&data).ok()?, ..event.clone() }.content_hash())
+        to_raw_value(&data).ok()
     }
 }

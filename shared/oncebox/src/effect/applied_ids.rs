@@ -19,7 +19,7 @@ use super::conditional::Writer;
 use super::item_update::ItemUpdate;
 use crate::dynamodb::Item;
 use crate::dynamodb::attributes::{UpdateExpression, number};
-use crate::event::short_hash;
+use crate::event::{Envelope, short_hash};
 
 /// Begins the attributes in which an item remembers events: `applied_by_{consumer}_{year}_{month}`.
 pub(super) const PREFIX: &str = "applied_by_";
@@ -39,8 +39,10 @@ const MAX_MEASURED_ITEMS: usize = 10_000;
 pub(crate) struct AppliedIds {
     /// A producer can count the events of each aggregate, so the aggregate belongs to the id.
     id: Blob,
-    /// The id of a copy that did not state its aggregate.
-    without_aggregate: Blob,
+    /// The ids that a copy can have left instead, such as one that did not state its aggregate.
+    copies: Vec<Blob>,
+    /// What is written beside `id`, so that such copies find the event.
+    for_copies: Vec<Blob>,
     months: Months,
 }
 
@@ -59,17 +61,28 @@ pub(crate) struct MeasuredItems(#[debug(skip)] Mutex<HashMap<[u8; 16], Room>>);
 impl AppliedIds {
     pub(crate) fn new(Writer { consumer, event, .. }: Writer<'_>, now: Timestamp, window: Duration) -> Self {
         let (key, occurred_at) = (event.key(), event.occurred_at().ok().flatten());
-        Self {
-            id: Blob::new(short_hash([&key, &event.aggregate_type, &event.aggregate_id])),
-            without_aggregate: Blob::new(short_hash([&key, "", ""])),
-            months: Months::new(consumer, occurred_at.unwrap_or(now), now, window),
+        let id = Blob::new(short_hash([&key, &event.aggregate_type, &event.aggregate_id]));
+        let copy = match Blob::new(short_hash([&key, "", ""])) {
+            without_aggregate if without_aggregate != id => Some(without_aggregate),
+            _ => event.is_decoded().then(|| with_any_aggregate(&key)),
+        };
+        let months = Months::new(consumer, occurred_at.unwrap_or(now), now, window);
+        Self { id, copies: Vec::from_iter(copy), for_copies: Vec::new(), months }
+    }
+
+    /// Also writes what the inbox would know: that the event was applied, after its decoder has lost the subject.
+    pub(crate) fn without_inbox_row(mut self, event: &Envelope) -> Self {
+        if event.is_decoded() && !(event.aggregate_type.is_empty() && event.aggregate_id.is_empty()) {
+            self.for_copies.push(with_any_aggregate(&event.key()));
         }
+        self
     }
 
     /// Adds the id if there is room, and removes the sets that are too old.
     pub(super) fn write(&self, mut update: UpdateExpression, room: Room) -> UpdateExpression {
         if room != Room::Full {
-            update = update.add(&self.months.current, AttributeValue::Bs(vec![self.id.clone()]));
+            let ids = [&self.id].into_iter().chain(&self.for_copies).cloned().collect();
+            update = update.add(&self.months.current, AttributeValue::Bs(ids));
         }
         self.months.forgotten.iter().fold(update, |update, name| update.remove(name))
     }
@@ -85,9 +98,9 @@ impl AppliedIds {
         let recent = || sets.iter().take(RECENT_MONTHS);
         let mut tests: Vec<String> = sets.iter().map(|set| format!("contains(#{set},:0_id)")).collect();
         let mut values = vec![(":0_id", AttributeValue::B(self.id.clone()))];
-        if self.without_aggregate != self.id {
-            tests.extend(recent().map(|set| format!("contains(#{set},:0_copy)")));
-            values.push((":0_copy", AttributeValue::B(self.without_aggregate.clone())));
+        for (name, copy) in [":0_copy", ":0_same"].into_iter().zip(&self.copies) {
+            tests.extend(recent().map(|set| format!("contains(#{set},{name})")));
+            values.push((name, AttributeValue::B(copy.clone())));
         }
         if let Room::Until(ids) = room {
             tests.extend(recent().map(|set| format!("size(#{set}) >= :0_room")));
@@ -98,7 +111,7 @@ impl AppliedIds {
 
     /// Returns whether the item has the event.
     pub(super) fn is_in(&self, item: &Item) -> bool {
-        self.sets(item).flatten().any(|id| *id == self.id || *id == self.without_aggregate)
+        self.sets(item).flatten().any(|id| *id == self.id || self.copies.contains(id))
     }
 
     /// If the item has used up `room`, returns the room that lasts until its next measurement.
@@ -110,6 +123,11 @@ impl AppliedIds {
     fn sets<'a>(&'a self, item: &'a Item) -> impl Iterator<Item = &'a Vec<Blob>> {
         self.months.remembered.iter().filter_map(|name| item.get(name)?.as_bs().ok())
     }
+}
+
+/// No event has this id, because an aggregate type has no `#`.
+fn with_any_aggregate(key: &str) -> Blob {
+    Blob::new(short_hash([key, "#", ""]))
 }
 
 impl MeasuredItems {

@@ -212,7 +212,16 @@ pub(super) fn permanent(reason: &str) -> Attempt {
 }
 
 pub(crate) fn id_reused() -> Verdict {
-    Verdict::Permanent("another event with this id but other content has been applied".to_owned())
+    id_reused_by("has been applied")
+}
+
+/// `state` says what has happened to the other event.
+pub(crate) fn id_reused_by(state: &str) -> Verdict {
+    Verdict::Permanent(format!(
+        "another event with this id but another type, subject or data {state}; if these are two events, give this one its \
+         own id and redrive it; if it is a copy, the decoder now reads other fields, or its .data(…) includes something \
+         that differs between copies, such as the time of sending"
+    ))
 }
 
 pub(crate) fn out_of_runs() -> Verdict {

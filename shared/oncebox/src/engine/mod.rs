@@ -5,7 +5,7 @@ mod delivery;
 mod item;
 mod verdict;
 
-pub(crate) use commit::{Attempt, Committer, MAX_RUNS, id_reused, out_of_runs};
+pub(crate) use commit::{Attempt, Committer, MAX_RUNS, id_reused, id_reused_by, out_of_runs};
 pub(crate) use delivery::{Delivery, RecordTrace, Sample};
 pub(crate) use verdict::Action;
 pub use verdict::Verdict;

@@ -6,38 +6,35 @@ use std::collections::BTreeMap;
 use serde_json::value::{RawValue, to_raw_value};
 use sha2::{Digest, Sha256};
 
-use super::sha256_hex;
+use super::identity::to_hex;
 use crate::json::Text;
 
-/// The version of the canonical form, which begins each hash.
-const VERSION: &str = "1";
 /// Ends a text or a number. UTF-8 does not have this byte.
 const END: u8 = 0xFF;
 
-/// Returns the hash of `attributes` and `data`, such as `1:6e34…`.
-pub(super) fn content_hash(attributes: [&str; 3], data: &RawValue) -> String {
-    let mut canonical = Vec::with_capacity(data.get().len() + 128);
-    for text in attributes {
-        add(&mut canonical, text);
+/// The canonical form of an event's data.
+pub(super) struct Canonical(Vec<u8>);
+
+impl Canonical {
+    pub(super) fn of(data: &RawValue) -> Self {
+        let mut canonical = Vec::with_capacity(data.get().len() + 64);
+        add_json(&mut canonical, data.get());
+        Self(canonical)
     }
-    add_json(&mut canonical, data.get());
-    [VERSION, ":", &sha256_hex(&canonical)].concat()
-}
 
-/// Returns the hash of data that is a whole EventBridge event, without what changes when its producer retries.
-///
-/// It has a version of its own, such as `1e:6e34…`, because a stored [`content_hash`] of the same event has these parts.
-pub(super) fn bus_event_hash(attributes: [&str; 3], event: &RawValue) -> String {
-    let mut members: BTreeMap<String, &RawValue> = serde_json::from_str(event.get()).unwrap_or_default();
-    members.retain(|name, _| !matches!(name.as_str(), "id" | "time" | "replay-name"));
-    let stable = to_raw_value(&members).ok().filter(|_| !members.is_empty());
-    content_hash(attributes, stable.as_deref().unwrap_or(event)).replacen(':', "e:", 1)
-}
+    /// Leaves out what changes in a whole EventBridge event when its producer retries.
+    pub(super) fn of_bus_event(event: &RawValue) -> Self {
+        let mut members: BTreeMap<String, &RawValue> = serde_json::from_str(event.get()).unwrap_or_default();
+        members.retain(|name, _| !matches!(name.as_str(), "id" | "time" | "replay-name"));
+        let stable = to_raw_value(&members).ok().filter(|_| !members.is_empty());
+        Self::of(stable.as_deref().unwrap_or(event))
+    }
 
-/// Returns whether a stored hash shows that another event has the same key. A hash of another version shows nothing.
-pub(crate) fn is_other_content(stored: &str, own: &str) -> bool {
-    let version = |hash: &str| hash.split_once(':').map(|(version, _)| version.to_owned());
-    stored != own && version(stored) == version(own)
+    /// Returns the hash of `attributes` and the data, in hexadecimal digits.
+    pub(super) fn hash(&self, attributes: [&str; 3]) -> String {
+        let add = |digest: Sha256, text| digest.chain_update(text).chain_update([END]);
+        to_hex(&attributes.into_iter().fold(Sha256::new(), add).chain_update(&self.0).finalize())
+    }
 }
 
 /// An object whose end was not read yet.
@@ -149,7 +146,7 @@ mod tests {
     use super::*;
 
     fn hash(data: &str) -> String {
-        content_hash(["Paid", "Account", "a"], serde_json::from_str(data).unwrap())
+        Canonical::of(serde_json::from_str(data).unwrap()).hash(["Paid", "Account", "a"])
     }
 
     #[test]
@@ -216,8 +213,8 @@ mod tests {
         ];
         let hashes: std::collections::HashSet<String> = values.iter().map(|value| hash(value)).collect();
         assert_eq!(hashes.len(), values.len());
-        let data = serde_json::from_str("{}").unwrap();
-        assert_ne!(content_hash(["ab", "c", ""], data), content_hash(["a", "bc", ""], data));
+        let data = Canonical::of(serde_json::from_str("{}").unwrap());
+        assert_ne!(data.hash(["ab", "c", ""]), data.hash(["a", "bc", ""]));
     }
 
     /// A change of this hash needs another version.
@@ -225,16 +222,8 @@ mod tests {
     fn the_canonical_form_does_not_change() {
         assert_eq!(
             hash(r#"{"b":[1.5,"ü",null],"a":{}}"#),
-            "1:b41468150576593e6a22bd47b2ac71fc37eb11e00f03a50881e59cc7ba3505b0"
+            "b41468150576593e6a22bd47b2ac71fc37eb11e00f03a50881e59cc7ba3505b0"
         );
-    }
-
-    #[test]
-    fn hashes_of_different_versions_are_not_compared() {
-        assert!(is_other_content("1:a", "1:b"));
-        for stored in ["1:b", "2:a", "a", ""] {
-            assert!(!is_other_content(stored, "1:b"), "{stored}");
-        }
     }
 
     #[test]

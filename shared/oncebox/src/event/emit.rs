@@ -131,8 +131,7 @@ impl Emit {
                 ..self.cause
             },
             hops: self.hops,
-            alternative_hash: None,
-            has_bus_event: false,
+            origin: super::Origin::default(),
             extensions: self.extensions,
             data: self.data.map_err(|problem| format!("the data of {event_type} {problem}"))?,
         })

@@ -4,10 +4,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::content::{bus_event_hash, content_hash, is_other_content};
 use super::extensions::{Extended, Extensions};
 use super::identity::{event_key, event_time};
-use super::lenient;
+use super::{Origin, lenient};
 use crate::json;
 
 /// A CloudEvents 1.0 envelope in structured JSON mode, whose `data` keeps the producer's bytes unchanged.
@@ -51,13 +50,8 @@ pub struct Envelope {
     /// The payload, or `null`.
     #[debug("<{} bytes>", data.get().len())]
     pub data: Box<RawValue>,
-    /// The content hash of another form of the same data, such as JSON inside a string, which an earlier delivery may have
-    /// stored.
     #[debug(skip)]
-    pub(crate) alternative_hash: Option<String>,
-    /// Whether the data is a whole EventBridge event, whose copies differ in what EventBridge adds.
-    #[debug(skip)]
-    pub(crate) has_bus_event: bool,
+    pub(crate) origin: Origin,
 }
 
 /// Trace, correlation and causation of an event.
@@ -210,8 +204,7 @@ impl Envelope {
             schema_version: 1,
             cause: Cause::default(),
             hops: 0,
-            alternative_hash: None,
-            has_bus_event: false,
+            origin: Origin::default(),
             extensions: Extensions::default(),
             data,
         }
@@ -255,8 +248,7 @@ impl Envelope {
                 correlation_id: string(read.correlationid),
                 causation_id: string(read.causationid),
             },
-            alternative_hash: None,
-            has_bus_event: false,
+            origin: Origin::default(),
             hops: whole_number(read.hops, "hops").ok().flatten().unwrap_or_default(),
             extensions,
             data,
@@ -295,22 +287,6 @@ impl Envelope {
     #[must_use]
     pub fn key(&self) -> String {
         event_key(&self.source, &self.id)
-    }
-
-    /// Returns a hash of event type, aggregate and data, which tells this event apart from another one with the same
-    /// key.
-    ///
-    /// It does not depend on how the JSON is written, because services on the way can change white space, escapes, the
-    /// order of keys and the form of numbers.
-    #[must_use]
-    pub fn content_hash(&self) -> String {
-        let hash = if self.has_bus_event { bus_event_hash } else { content_hash };
-        hash([&self.event_type, &self.aggregate_type, &self.aggregate_id], &self.data)
-    }
-
-    /// Returns whether a stored content hash shows that another event has the same key.
-    pub(crate) fn contradicts(&self, stored: &str) -> bool {
-        self.alternative_hash.as_deref() != Some(stored) && is_other_content(stored, &self.content_hash())
     }
 
     /// Returns when the event occurred: its `time`, the timestamp of an id that is a UUID v7, or `None` if it has

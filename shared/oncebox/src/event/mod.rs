@@ -13,6 +13,7 @@ pub(crate) mod lenient;
 mod message;
 #[cfg(feature = "opentelemetry")]
 mod otel;
+mod sameness;
 #[cfg(feature = "consumer")]
 pub(crate) mod shape;
 mod trace;
@@ -24,7 +25,6 @@ use serde::de::DeserializeOwned;
 
 pub(crate) use attributes::parse_attributes;
 pub use attributes::{MessageAttribute, MessageAttributes};
-pub(crate) use content::is_other_content;
 pub use emit::Emit;
 pub use envelope::{Cause, Envelope, Malformed};
 pub use extensions::Extensions;
@@ -34,6 +34,7 @@ pub(crate) use identity::short_hash;
 pub(crate) use identity::visible_ascii_or_hash;
 pub(crate) use identity::{bounded_key, escape_hash_sign, sha256_hex};
 pub use message::Message;
+pub(crate) use sameness::{Origin, is_other_content};
 pub use trace::TraceContext;
 
 #[doc(hidden)]

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use super::InboxTable;
 use crate::dynamodb::attributes::{Attributes, number, string};
 use crate::dynamodb::{CancelCode, CancelReason, Item, WriteError};
-use crate::event::{Envelope, is_other_content};
+use crate::event::Envelope;
 use crate::format1::BodyHash;
 
 /// The attributes of an inbox row, which `docs/reference.md` describes.
@@ -48,16 +48,11 @@ pub(super) mod names {
 ///     }
 /// }
 /// ```
-#[derive(Clone, derive_more::Debug)]
+#[derive(Clone, Debug)]
 pub struct InboxKey {
     table: InboxTable,
     pk: String,
-    event_type: String,
-    content_hash: String,
-    alternative_hash: Option<String>,
-    /// For the comparison with a row of format 1, which has another hash.
-    #[debug(skip)]
-    data: String,
+    event: Envelope,
     processed_at: i64,
     expires_at: i64,
 }
@@ -106,10 +101,7 @@ impl InboxKey {
         Self {
             table,
             pk: [consumer, "#", &envelope.key()].concat(),
-            event_type: envelope.event_type.clone(),
-            content_hash: envelope.content_hash(),
-            alternative_hash: envelope.alternative_hash.clone(),
-            data: envelope.data.get().to_owned(),
+            event: envelope.clone(),
             processed_at: now.as_millisecond(),
             expires_at: occurred_at.max(now).as_second().saturating_add(window),
         }
@@ -134,8 +126,8 @@ impl InboxKey {
     pub fn put(&self) -> Result<TransactWriteItem, BuildError> {
         let attributes = [
             (names::PROCESSED_AT, number(self.processed_at)),
-            (names::EVENT_TYPE, string(&self.event_type)),
-            (names::CONTENT_HASH, string(&self.content_hash)),
+            (names::EVENT_TYPE, string(&self.event.event_type)),
+            (names::CONTENT_HASH, string(self.event.content_hash())),
         ];
         self.table.put(&self.pk, self.expires_at, attributes)
     }
@@ -157,11 +149,8 @@ impl InboxKey {
     /// Compares a stored row with this event: a duplicate, or another event with the same id.
     pub(crate) fn compare(&self, row: Option<&Item>) -> TransactionFailure {
         match row.and_then(|row| row.string(names::CONTENT_HASH)) {
-            Some(hash) if self.alternative_hash.as_deref() == Some(&*hash) => TransactionFailure::Duplicate,
-            Some(hash) if is_other_content(&hash, &self.content_hash) => TransactionFailure::IdReused,
-            None if row.is_some_and(|row| BodyHash::new(&self.event_type, &self.data).contradicts(row)) => {
-                TransactionFailure::IdReused
-            }
+            Some(hash) if self.event.contradicts(&hash) => TransactionFailure::IdReused,
+            None if row.is_some_and(|row| BodyHash::of(&self.event).contradicts(row)) => TransactionFailure::IdReused,
             _ => TransactionFailure::Duplicate,
         }
     }
@@ -263,6 +252,6 @@ mod tests {
             [CancelReason { code: Failed, item: Some(item) }]
         };
         assert_eq!(key().explain_reasons(&stored("1:other"), 0), TransactionFailure::IdReused);
-        assert_eq!(key().explain_reasons(&stored(&key().content_hash), 0), TransactionFailure::Duplicate);
+        assert_eq!(key().explain_reasons(&stored(&key().event.content_hash()), 0), TransactionFailure::Duplicate);
     }
 }
