@@ -25,6 +25,7 @@ import {
   rowsOf,
   settingsOf,
 } from './function';
+import type { Outbox } from './outbox';
 import { operatorGrantee, senderArn, withOwnRoles } from './senders';
 import { createInboxTable, createPendingCallsTable, createQuarantineTable, requireKeys } from './tables';
 
@@ -40,6 +41,10 @@ const DEFAULT_VISIBILITY_TIMEOUT = 30;
 const MAX_IN_FLIGHT = 120_000;
 /** No call starts in the last 4 seconds of an invocation, and one that starts shortly before has little time. */
 const LEAST_CALL_TIMEOUT = 10;
+/** Lambda fills a larger batch only with a batching window. */
+const DEFAULT_BATCH_SIZE = 10;
+/** The whole batch shares one timeout, and each message that does not fit uses up a delivery. */
+const MAX_BATCH_SIZE = 100;
 
 /** Settings of a {@link Consumer}. */
 export interface ConsumerProps {
@@ -54,7 +59,7 @@ export interface ConsumerProps {
 
   /**
    * The topic to subscribe to.
-   * @default - the queue gets its messages from `eventBus`, or from elsewhere, such as a route of the outbox
+   * @default - the queue gets its messages from `eventBus`, or from elsewhere, such as a webhook or a route of the outbox
    */
   readonly topic?: sns.ITopic;
 
@@ -114,6 +119,30 @@ export interface ConsumerProps {
    * @default false
    */
   readonly httpCalls?: boolean | dynamodb.ITable;
+
+  /**
+   * The outbox to which handlers emit events. For other options than the defaults, call its `grantWrite` instead.
+   * @default - handlers emit no events
+   */
+  readonly outbox?: Outbox;
+
+  /**
+   * How long every message waits in the queue before its first delivery, up to 15 minutes. A `queue` of your own has this property too.
+   * @default - no delay
+   */
+  readonly deliveryDelay?: Duration;
+
+  /**
+   * The most messages in one invocation, up to 100. More than 10 need a `batchingWindow`, and a standard queue.
+   * @default 10
+   */
+  readonly batchSize?: number;
+
+  /**
+   * How long Lambda waits to fill a batch from a standard queue, up to 5 minutes. It adds to the queue's visibility timeout.
+   * @default - Lambda does not wait
+   */
+  readonly batchingWindow?: Duration;
 
   /**
    * How many invocations run at the same time, from 2 to 1000. Further messages wait in the queue.
@@ -185,13 +214,17 @@ export class Consumer extends Construct {
     const timeout = props.functionOptions?.timeout ?? Duration.seconds(props.httpCalls ? 30 : 5);
     const environment = props.functionOptions?.environment ?? {};
 
-    this.queue = props.queue ?? this.createQueue(timeout, props.topic?.fifo ?? false);
+    // A slow batch is otherwise delivered again while it still runs.
+    const visibility = 6 * timeout.toSeconds() + (props.batchingWindow?.toSeconds() ?? 0);
+    if (props.queue && props.deliveryDelay) this.fail('deliveryDelay is only for a new queue; set the deliveryDelay of your queue');
+    this.queue = props.queue ?? this.createQueue(visibility, props.topic?.fifo ?? false, props.deliveryDelay);
+    this.checkBatches(props);
     this._sources = [this.queue.queueArn, props.topic?.topicArn, props.eventBus?.eventBusArn];
     if (props.deadLetterQueue && this.queue instanceof sqs.Queue) {
       this.fail('deadLetterQueue is only for a queue of another app; name it in the deadLetterQueue of the queue');
     }
     this.deadLetterQueue = this.queue instanceof sqs.Queue ? this.queue.deadLetterQueue?.queue : props.deadLetterQueue;
-    const queue = this.checkQueue(timeout, Number(environment.RETRY_HOURS ?? 48));
+    const queue = this.checkQueue(visibility, Number(environment.RETRY_HOURS ?? 48));
     if (props.topic || props.eventBus) {
       this.deadLetterQueue ??= this.createDeadLetterQueue(this.queue.fifo);
       if (props.topic) this.subscribe(props.topic, this.deadLetterQueue, props.eventTypes);
@@ -235,8 +268,11 @@ export class Consumer extends Construct {
       eventSourceArn: this.queue.queueArn,
       reportBatchItemFailures: true,
       maxConcurrency: props.maxConcurrency ?? 20,
+      ...(props.batchSize !== undefined && { batchSize: props.batchSize }),
+      ...(props.batchingWindow && { maxBatchingWindow: props.batchingWindow }),
     });
     this.allowOwnRows(calls);
+    props.outbox?.grantWrite(this, environment.EVENT_SOURCE ? { source: environment.EVENT_SOURCE } : {});
     this.createAlarms(props);
     checkLater(this, () => this.problems(queue.maxReceiveCount, queue.retention, timeout.toSeconds()));
   }
@@ -305,11 +341,24 @@ export class Consumer extends Construct {
     }
   }
 
-  private createQueue(timeout: Duration, fifo: boolean): sqs.Queue {
+  private checkBatches({ batchSize = DEFAULT_BATCH_SIZE, batchingWindow }: ConsumerProps): void {
+    if (batchingWindow?.isUnresolved()) this.fail('batchingWindow cannot be a parameter, because the visibility timeout depends on it');
+    const waits = !!batchingWindow?.toSeconds();
+    if (this.queue.fifo && (waits || batchSize !== DEFAULT_BATCH_SIZE)) {
+      this.fail('a FIFO queue needs batches of 10, in which swapped events are sorted, and no batchingWindow; remove both properties');
+    }
+    if (Token.isUnresolved(batchSize)) return;
+    if (!Number.isInteger(batchSize) || batchSize < 1 || batchSize > MAX_BATCH_SIZE) {
+      this.fail(`batchSize is ${batchSize}, but must be a whole number from 1 to ${MAX_BATCH_SIZE}`);
+    }
+    if (batchSize > DEFAULT_BATCH_SIZE && !waits) this.fail('a batchSize above 10 needs a batchingWindow of at least 1 second');
+  }
+
+  private createQueue(visibility: number, fifo: boolean, deliveryDelay?: Duration): sqs.Queue {
     return new sqs.Queue(this, 'Queue', {
       ...kind(fifo),
-      // A slow batch is otherwise delivered again while it still runs.
-      visibilityTimeout: Duration.seconds(6 * timeout.toSeconds()),
+      ...(deliveryDelay && { deliveryDelay }),
+      visibilityTimeout: Duration.seconds(visibility),
       retentionPeriod: Duration.seconds(MAX_RETENTION),
       deadLetterQueue: { queue: this.createDeadLetterQueue(fifo), maxReceiveCount: MAX_RECEIVE_COUNT },
       encryption: sqs.QueueEncryption.SQS_MANAGED,
@@ -329,7 +378,7 @@ export class Consumer extends Construct {
   }
 
   /** Checks the queue, as far as CDK knows it, and returns what the function has to know. */
-  private checkQueue(timeout: Duration, retryHours: number): { maxReceiveCount: number; retention: number } {
+  private checkQueue(needed: number, retryHours: number): { maxReceiveCount: number; retention: number } {
     const resource = this.queue.node.defaultChild;
     if (!(resource instanceof sqs.CfnQueue)) return { maxReceiveCount: MAX_RECEIVE_COUNT, retention: MAX_RETENTION };
     const path = this.queue.node.path;
@@ -338,11 +387,10 @@ export class Consumer extends Construct {
       return this.fail(`queue ${path} has no dead-letter queue, so SQS deletes a message that always stops the function`);
     }
     const visibility = resource.visibilityTimeout ?? DEFAULT_VISIBILITY_TIMEOUT;
-    const needed = 6 * timeout.toSeconds();
     if (visibility < needed && !Token.isUnresolved(visibility)) {
       this.fail(
         `queue ${path} has a visibility timeout of ${visibility} seconds, but needs at least ${needed}, which is 6 timeouts of ` +
-          'the function: messages are otherwise delivered again while they are processed',
+          'the function and the batching window: messages are otherwise delivered again while they are processed',
       );
     }
     const stated = resource.messageRetentionPeriod;
@@ -434,7 +482,10 @@ export class Consumer extends Construct {
   private createAlarms({ alarmTopic: topic, eventTypes }: ConsumerProps): void {
     const { queue, deadLetterQueue, name } = this;
     const delay = queue.metricApproximateAgeOfOldestMessage();
-    createAlarm(this, 'DelayAlarm', topic, delay, 900, `${name} is too slow, or does not read its queue. Run: oncebox status`);
+    // The age of a message can include the queue's delay, which is at most 15 minutes.
+    const resource = queue.node.defaultChild;
+    const oldest = resource instanceof sqs.CfnQueue && resource.delaySeconds ? 1800 : 900;
+    createAlarm(this, 'DelayAlarm', topic, delay, oldest, `${name} is too slow, or does not read its queue. Run: oncebox status`);
     // SQS leaves messages that were received three times out of the queue's age. The tenth delivery is about 15 minutes after the
     // first, and the later ones are at most 15 minutes apart.
     const receives = ownMetric(this.function, 'consumer', name, 'Receives', 'Maximum');

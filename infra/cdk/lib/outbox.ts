@@ -113,7 +113,7 @@ const CHANGE_PUBLISHED = ['BatchWriteItem', 'UpdateItem'];
 export interface WriteOptions {
   /**
    * The CloudEvents `source` of the events (`EVENT_SOURCE`).
-   * @default - the name of the consumer, or the construct id of the function
+   * @default - the name of the consumer or the idempotent API, or else the construct id of the function
    */
   readonly source?: string;
 
@@ -129,6 +129,13 @@ export interface WriteOptions {
    * @default false
    */
   readonly publishDirectly?: boolean;
+
+  /**
+   * Allows an API to store idempotency keys in an inbox table, and sets `INBOX_TABLE`. `name` is the API's name in the code, and the
+   * function can write only rows with this name.
+   * @default - the function stores no idempotency keys
+   */
+  readonly idempotentApi?: { readonly name: string; readonly inboxTable: dynamodb.ITable };
 }
 
 /** A table of events to publish, with the relay that publishes them and the sweeper that publishes what the relay missed. */
@@ -199,7 +206,7 @@ export class Outbox extends Construct {
   /** Allows a function to write events in transactions, and sets the environment variables that `outbox::Config` reads. */
   grantWrite(producer: lambda.Function | Consumer, options: WriteOptions = {}): void {
     const [to, name] =
-      producer instanceof Consumer ? [producer.function, producer.name] : [producer, producer.node.id];
+      producer instanceof Consumer ? [producer.function, producer.name] : [producer, options.idempotentApi?.name ?? producer.node.id];
     const routed = [...new Set(Object.keys(this.routes).map((key) => key.split('/')[0] ?? key))];
     const isEverythingRouted = routed.includes('*');
     const aggregateTypes = options.aggregateTypes ?? (isEverythingRouted ? undefined : routed);
@@ -212,6 +219,13 @@ export class Outbox extends Construct {
     const keys = aggregateTypes?.map((type) => `${type}#*`);
     const own = keys && { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': keys } };
     allowTable(to, ['PutItem'], this.table, { ...IN_TRANSACTION, ...own });
+    if (options.idempotentApi) {
+      const { name: api, inboxTable } = options.idempotentApi;
+      if (producer instanceof Consumer) this.fail('idempotentApi is for the function of an API, and a consumer has its own inboxTable');
+      if (!/^[^#*?$]{1,255}$/.test(api)) this.fail(`the name ${JSON.stringify(api)} must have 1 to 255 characters other than # * ? $`);
+      to.addEnvironment('INBOX_TABLE', inboxTable.tableName);
+      allowTable(to, ['PutItem'], inboxTable, rowsOf(api));
+    }
     if (options.publishDirectly) {
       to.addEnvironment('PUBLISH_DIRECTLY', 'on');
       if (this.keepDays) to.addEnvironment('OUTBOX_KEEP_DAYS', this.keepDays);
