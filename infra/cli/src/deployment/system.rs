@@ -178,7 +178,7 @@ impl System {
         // An id can contain this sign too.
         let key = text.contains('#').then(|| text.to_owned());
         let consumed = self.values("CONSUMED_SOURCES").into_iter().flat_map(|list| list.split(',').map(str::trim));
-        let mut sources = self.values("EVENT_SOURCE");
+        let mut sources: BTreeSet<&str> = self.functions.iter().filter_map(Function::event_source).collect();
         sources.extend(consumed.filter(|source| !source.is_empty()));
         // The relay does not know the source of a row whose body is not an event.
         sources.into_iter().chain([""]).map(|source| event_key(source, text)).chain(key).collect()
@@ -232,6 +232,12 @@ impl Function {
     /// Returns the name in stored keys, which is the function's name unless `CONSUMER_NAME` says otherwise.
     pub(crate) fn owner(&self) -> &str {
         self.setting("CONSUMER_NAME").unwrap_or(&self.name)
+    }
+
+    /// Returns the source of the events that it emits. That of a consumer with an outbox is its name by default.
+    pub(crate) fn event_source(&self) -> Option<&str> {
+        let can_emit = self.setting("OUTBOX_TABLE").is_some() && !self.is_publisher();
+        self.setting("EVENT_SOURCE").or(can_emit.then(|| self.owner()))
     }
 
     /// Returns the mappings of queues.

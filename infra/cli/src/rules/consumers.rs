@@ -44,7 +44,7 @@ impl Doctor<'_> {
             if let Some(queue) = self.find_queue(&mapping.source) {
                 self.check_queue(function, mapping, queue);
                 self.check_retention(function, queue);
-                self.check_source(queue);
+                self.check_source(function, queue);
             }
         }
     }

@@ -19,10 +19,14 @@ pub(super) fn allows(policy: &Value, action: &str, service: &str, source: Option
     })
 }
 
-/// Returns whether a queue's policy allows a topic or another resource that is not in `own` to send messages.
+/// Returns whether a queue's policy allows an account, a role, or a resource that is not in `own` to send messages.
 pub(super) fn has_other_sender(policy: &Value, own: &BTreeSet<&str>) -> bool {
-    let allowed = list(&policy["Statement"]).iter().filter(|statement| statement["Effect"] == "Allow");
-    allowed.flat_map(sources).any(|arn| !own.contains(arn))
+    list(&policy["Statement"]).iter().filter(|statement| statement["Effect"] == "Allow").any(|statement| {
+        let sends = texts(&statement["Action"]).any(|pattern| matches(pattern, "sqs:SendMessage"));
+        let principal = &statement["Principal"];
+        let has_principal = sends && texts(&principal["AWS"]).any(|one| one != "*");
+        has_principal || sources(statement).iter().any(|arn| !own.contains(arn))
+    })
 }
 
 /// Returns the ARNs from which a statement of a policy accepts requests, or nothing if it does not restrict them.

@@ -8,10 +8,11 @@ use super::doctor::Doctor;
 use super::policy::{allows, has_other_sender};
 use crate::deployment::queue::{self, Queue};
 use crate::deployment::subscriptions::Subscription;
+use crate::deployment::system::Function;
 
 impl Doctor<'_> {
     /// Checks how events come into a queue.
-    pub(super) fn check_source(&mut self, queue: &Queue) {
+    pub(super) fn check_source(&mut self, consumer: &Function, queue: &Queue) {
         let routes = self.routes();
         let addresses: BTreeSet<&str> = routes.iter().flat_map(Routes::all).map(Destination::address).collect();
         let own = self.facts.subscriptions.all.iter().filter(|one| one.queue == queue.arn);
@@ -21,6 +22,7 @@ impl Doctor<'_> {
         // Without an outbox, the events come from another system, and a queue can also get some from both.
         let is_known = !addresses.is_empty()
             && self.facts.subscriptions.foreign.is_empty()
+            && consumer.setting("CONSUMED_SOURCES").is_none()
             && !has_other_sender(&queue.policy, &addresses);
         if own.is_empty() && !is_direct && is_known {
             self.report(
@@ -28,7 +30,8 @@ impl Doctor<'_> {
                 queue.name(),
                 "no topic, event bus or route sends events to it",
                 "its consumer never gets an event",
-                "subscribe the queue to the topic of the routes, or add a rule to their event bus",
+                "subscribe the queue to the topic of the routes, or add a rule to their event bus; if another system \
+                 sends to the queue, name its source in CONSUMED_SOURCES",
             );
         }
         for subscription in &own {

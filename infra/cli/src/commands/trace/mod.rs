@@ -159,9 +159,8 @@ impl Tracer<'_> {
             };
         }
         let steps = self.steps(&lead, stored).await;
-        let is_emitter = |one: &&Function| {
-            one.setting("EVENT_SOURCE").is_some_and(|source| lead.key == Some(event_key(source, &lead.id)))
-        };
+        let is_emitter =
+            |one: &&Function| one.event_source().is_some_and(|source| lead.key == Some(event_key(source, &lead.id)));
         let emitted_by = system.consumers().find(is_emitter).map(|consumer| consumer.owner().to_owned());
         let Lead { id, target, event_type, aggregate, caused_by, row, .. } = lead;
         let event_id = row.map_or_else(|| target.clone(), |row| row.event.event_id);

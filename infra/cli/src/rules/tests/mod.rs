@@ -111,6 +111,36 @@ fn a_queue_can_get_its_events_from_another_system() {
 }
 
 #[test]
+fn a_consumer_without_a_topic_says_so_in_its_policy_or_its_settings() {
+    let without_topic = || {
+        let mut facts = good();
+        facts.subscriptions.all.clear();
+        facts
+    };
+    for (action, expected) in [("sqs:SendMessage", vec![]), ("sqs:GetQueueAttributes", vec!["subscription"])] {
+        let mut facts = without_topic();
+        facts.queues.get_mut(QUEUE).unwrap().policy =
+            json!({"Statement": {"Effect": "Allow", "Principal": {"AWS": "arn:aws:iam::1:root"}, "Action": action}});
+        assert_eq!(checks(&facts), expected, "{action}");
+    }
+    let mut facts = without_topic();
+    for function in &mut facts.system.functions {
+        function.settings.insert("CONSUMED_SOURCES".into(), "/paylane".into());
+    }
+    assert_eq!(checks(&facts), [""; 0]);
+}
+
+#[test]
+fn the_events_of_a_consumer_with_an_outbox_have_its_name_as_their_source() {
+    let mut system = good().system;
+    let consumer = system.functions.iter_mut().find(|function| !function.is_publisher()).unwrap();
+    assert_eq!(consumer.event_source(), None);
+    consumer.settings.insert("OUTBOX_TABLE".into(), "outbox".into());
+    let key = format!("{}#e-1", consumer.owner());
+    assert!(system.event_keys("e-1").contains(&key));
+}
+
+#[test]
 fn the_policy_of_another_accounts_key_is_not_checked() {
     let mut facts = good();
     facts.queues.get_mut(QUEUE).unwrap().kms_key = Some("arn:aws:kms:r:2:key/1".into());
