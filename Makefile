@@ -123,7 +123,7 @@ check-page: .local/nextest build browser ## test the page on phone and desktop, 
 picture: browser ## take the picture of the page for the documentation, during a demo
 	ORDERS=100 PICTURE=docs/page.png python3 infra/local/demo.py
 
-TEMPLATES := infra/*.yaml infra/local/provider.yaml templates/starter/template.yaml tests/examples/credits/template.yaml
+TEMPLATES := infra/*.yaml infra/local/provider.yaml templates/starter/template.yaml examples/tickets/template.yaml tests/examples/credits/template.yaml
 
 validate: $(CDK_TEMPLATE) ## check the SAM and CDK templates with cfn-lint and our own rules
 	$(VENV) sam

@@ -13,6 +13,8 @@ from cfnlint.helpers import create_rules
 from cfnlint.template import Template
 
 STARTER = Path(__file__).parent.parent.parent / "templates" / "starter"
+# It passes each parameter alone, so that a test can change one. test_shared.py tests the output Shared.
+SEPARATE = STARTER.parent.parent / "tests" / "install" / "nested-starter.yaml"
 RULES = create_rules(oncebox_lint)
 
 
@@ -27,13 +29,14 @@ class Nested(unittest.TestCase):
     def starter(self, file: str = "template.yaml", right: str = "", wrong: str = "") -> Path:
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         shutil.copytree(STARTER, folder, dirs_exist_ok=True)
+        shutil.copy(SEPARATE, folder / "template.yaml")
         text = (folder / file).read_text()
         self.assertIn(right, text)
         (folder / file).write_text(text.replace(right, wrong))
         return folder / "template.yaml"
 
     def test_the_starter_passes_as_a_whole_and_in_parts(self):
-        for file in STARTER.rglob("*.yaml"):
+        for file in (*STARTER.rglob("*.yaml"), self.starter()):
             self.assertEqual(check(file), [], file)
 
     def test_a_mistake_is_shown_at_its_application(self):
@@ -114,7 +117,7 @@ class Nested(unittest.TestCase):
         self.assertEqual(self.rules(without, named), [])
 
     def test_a_copied_consumer_that_still_names_the_first_function_is_found(self):
-        [first] = re.findall(r"  ChargeOrder:\n.*?\n\n", (STARTER / "template.yaml").read_text(), re.DOTALL)
+        [first] = re.findall(r"  ChargeOrder:\n.*?\n\n", SEPARATE.read_text(), re.DOTALL)
         second_queue = first.replace("ChargeOrder:", "ShipOrder:")
         self.assertEqual(self.rules((first, first + second_queue)), [])
         [(rule, resource, message)] = [
@@ -126,7 +129,7 @@ class Nested(unittest.TestCase):
 
     def test_permissions_that_the_template_does_not_show_are_not_missed(self):
         name, role = (" Name: charge-order", " Name: charge"), "!Ref ChargeOrderFunctionRole"
-        [policies] = re.findall(r"Policies: \{.*", (STARTER / "template.yaml").read_text())
+        [policies] = re.findall(r"Policies: \{.*", SEPARATE.read_text())
         self.assertEqual(self.rules((role, "a-role-with-a-name")), [])
         self.assertEqual(self.rules((policies, "Role: arn:aws:iam::123456789012:role/own"), (role, "own")), [])
         self.assertEqual(self.rules((role, "!Ref PlaceOrderFunctionRole"), (policies, "Policies: [AmazonSQSFullAccess]")), [])

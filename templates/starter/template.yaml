@@ -27,6 +27,8 @@ Globals:
         METRICS_NAMESPACE: !Ref AWS::StackName
         INBOX_TABLE: !GetAtt Tables.Outputs.InboxTable
         QUARANTINE_TABLE: !GetAtt Tables.Outputs.QuarantineTable
+        OUTBOX_TABLE: !GetAtt Outbox.Outputs.Table
+        ROUTES: !GetAtt Outbox.Outputs.Routes
         MAX_RECEIVE_COUNT: '1000'
 
 Resources:
@@ -37,22 +39,17 @@ Resources:
     Properties:
       FunctionName: !Sub '${AWS::StackName}-place-order'
       Timeout: 30
-      Environment:
-        Variables:
-          ORDERS_TABLE: !Ref OrdersTable
-          OUTBOX_TABLE: !GetAtt Outbox.Outputs.Table
-          ROUTES: !GetAtt Outbox.Outputs.Routes
-          EVENT_SOURCE: place-order
-      Policies:
-        - Statement:
-            - { Effect: Allow, Action: dynamodb:PutItem, Resource: !GetAtt OrdersTable.Arn }
-            - Effect: Allow
-              Action: dynamodb:PutItem
-              Resource: !GetAtt Outbox.Outputs.TableArn
-              Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['Order#*'] } }
-  PlaceOrderLogs:
-    Type: AWS::Logs::LogGroup
-    Properties: { LogGroupName: !Sub '/aws/lambda/${PlaceOrderFunction}', RetentionInDays: 30 }
+      Environment: { Variables: { EVENT_SOURCE: place-order, ORDERS_TABLE: !Ref OrdersTable } }
+      Policies: { Statement: [{ Effect: Allow, Action: dynamodb:PutItem, Resource: !GetAtt OrdersTable.Arn }] }
+  PlaceOrder:
+    Type: AWS::Serverless::Application
+    Properties:
+      Location: oncebox/producer.yaml
+      Parameters:
+        Emits: Order
+        Function: !Ref PlaceOrderFunction
+        Role: !Ref PlaceOrderFunctionRole
+        Shared: !GetAtt Outbox.Outputs.Shared
 
   # ---------------------------------------------------------------- a consumer, which needs GetItem for reads and dry runs
   ChargeOrderFunction:
@@ -70,11 +67,7 @@ Resources:
         EventTypes: OrderPlaced
         Function: !Ref ChargeOrderFunction
         Role: !Ref ChargeOrderFunctionRole
-        Topic: !GetAtt Outbox.Outputs.Topic
-        Tables: !GetAtt Tables.Outputs.Arns
-        Stack: !Ref AWS::StackName
-        AlarmTopic: !Ref AlarmTopic
-        Senders: !Ref OperatorRoleArn
+        Shared: !GetAtt Outbox.Outputs.Shared
 
   # ---------------------------------------------------------------- your tables
   OrdersTable:
@@ -107,6 +100,7 @@ Resources:
       Location: oncebox/outbox.yaml
       Parameters:
         Architecture: !Ref Architecture
+        InboxTable: !GetAtt Tables.Outputs.InboxTable
         QuarantineTable: !GetAtt Tables.Outputs.QuarantineTable
         Stack: !Ref AWS::StackName
         AlarmTopic: !Ref AlarmTopic

@@ -1,19 +1,40 @@
-"""Mistakes in the parameters of consumer.yaml that leave no permission missing."""
+"""Mistakes in the parameters of consumer.yaml and producer.yaml that the permissions alone do not show."""
 
 from collections.abc import Iterator
 
 from .nested import as_text
+from .roles import may_be_role, role_of
 from .rule import Problems
 from .system import TABLES, Mapping, System
 from .values import Json, as_dict
+
+SHARED_ALARM_TOPIC = 5  # its position in the output Shared of outbox.yaml
 
 
 def argument_problems(system: System, mapping: Mapping) -> Problems:
     stack = mapping.path[0].rpartition("/")[0]
     arguments = as_dict(system.properties({"Ref": stack}).get("Parameters"))
-    if {"Name", "Function", "Role", "Topic", "Tables"} <= arguments.keys() and system.is_a(mapping.function, "::Function"):
+    has_tables = "Shared" in arguments or {"Topic", "Tables"} <= arguments.keys()
+    if {"Name", "Function", "Role"} <= arguments.keys() and has_tables and system.is_a(mapping.function, "::Function"):
         for parameter, problem in (*_function(system, mapping.function, arguments), *_topic(system, arguments)):
             yield (stack, "Properties", "Parameters", parameter), problem
+
+
+def producer_problems(system: System) -> Problems:
+    """Checks each application that allows a function to write events."""
+    for stack in system.interfaces():
+        arguments, path = as_dict(stack.arguments), (stack.prefix + stack.name, "Properties", "Parameters")
+        function = system.name(arguments.get("Function"))
+        if not ({"Emits", "Role", "Shared"} <= arguments.keys() and system.is_a(function, "::Function")):
+            continue
+        for parameter, setting in (("Emits", "OUTBOX_TABLE"), ("IdempotentApi", "INBOX_TABLE")):
+            if system.value(arguments.get(parameter, "")) != "" and setting not in system.settings(function):
+                yield (*path, parameter), (
+                    f"this parameter only allows the use of a table, and {function} does not know its name; set {setting} in Globals"
+                )
+        # The role of a consumer is checked with its queue.
+        if "Name" not in arguments and not may_be_role(system, arguments["Role"], role := role_of(system, function)):
+            yield (*path, "Role"), f"this is not the name of the role of {function}, so its commits are denied; use !Ref {role}"
 
 
 def _function(system: System, function: str, arguments: Json) -> Iterator[tuple[str, str]]:
@@ -40,10 +61,13 @@ def _function(system: System, function: str, arguments: Json) -> Iterator[tuple[
 
 def _topic(system: System, arguments: Json) -> Iterator[tuple[str, str]]:
     remedy = "use the ARN of the topic with the events, such as !GetAtt Outbox.Outputs.Topic"
-    resource, text = system.name(arguments["Topic"]), as_text(system.value(arguments["Topic"]))
+    topic = arguments.get("Topic", "")
+    resource, text = system.name(topic), as_text(system.value(topic))
+    alarms = as_text(arguments.get("AlarmTopic") or arguments.get("Shared")).split(",")
+    is_alarm_topic = as_text(topic) == alarms[SHARED_ALARM_TOPIC if len(alarms) > SHARED_ALARM_TOPIC else 0]
     is_other_service = ":sns:" not in text and (system.is_a(resource, *TABLES, "SQS::Queue") or ":sqs:" in text)
-    if system.is_a(resource, "SNS::Topic") and arguments["Topic"] == arguments.get("AlarmTopic"):
+    if system.is_a(resource, "SNS::Topic") and is_alarm_topic:
         yield "Topic", f"this is the topic of the alarms, so the consumer gets no event; {remedy}"
     # An optional consumer can have an empty default.
-    elif is_other_service or (text and not text.startswith(("arn:", "${"))):
+    elif is_other_service or (text not in ("", "none") and not text.startswith(("arn:", "${"))):
         yield "Topic", f"this is not the ARN of a topic; {remedy}"

@@ -2,7 +2,7 @@
 
 import re
 
-from .arguments import argument_problems
+from .arguments import argument_problems, producer_problems
 from .nested import as_text
 from .permissions import business_tables
 from .policies import includes, statements
@@ -17,11 +17,12 @@ LEAST_CALL_TIMEOUT = 10
 RECEIVE = "sqs:ReceiveMessage"
 
 
-@rule("E9125", "A consumer must have the permissions for its queue and its rows")
+@rule("E9125", "A function must have the permissions for its queue and its rows")
 def consumer_permissions(system: System) -> Problems:
     """Another stack can add permissions, so this needs a policy in the template that is meant for the consumer."""
     for mapping, queue, _ in system.queues():
         yield from list(_role_problems(system, mapping, queue)) or argument_problems(system, mapping)
+    yield from producer_problems(system)
 
 
 @rule("W9126", "A consumer that makes calls must have the time for them")

@@ -100,6 +100,10 @@ class Stack:
                 return self._substitute(text, variables)
             case {"Fn::Join": [str(separator), parts]} if self._parent and isinstance(known := self._resolve(parts), list):
                 return from_text(separator.join(map(as_text, known)))
+            case {"Fn::Split": [str(separator), text]} if self._parent:
+                return [from_text(part) for part in as_text(self._resolve(text)).split(separator)]
+            case {"Fn::Select": [int(index), items]} if self._parent and isinstance(known := self._resolve(items), list):
+                return known[index] if index < len(known) else UNKNOWN
             case {"Fn::If": [name, yes, no]} if (is_true := self._decide({"Condition": name})) is not None:
                 return self._resolve(yes if is_true else no)
             case dict():
@@ -138,6 +142,9 @@ class Stack:
                 return self._entry("Conditions", name)
             case {"Fn::Not": [inner]} if (holds := self._decide(inner)) is not None:
                 return not holds
+            case {"Fn::And": list(parts)}:
+                decided = list(map(self._decide, parts))
+                return False if False in decided else None if None in decided else True
             case {"Fn::Equals": [one, other]}:
                 texts = [as_text(self._resolve(each)) for each in (one, other)]
                 return None if any(map(VARIABLE.search, texts)) else texts[0] == texts[1]

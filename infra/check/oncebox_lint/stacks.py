@@ -10,6 +10,8 @@ from .system import System
 from .values import Json, as_dict, as_list
 
 OUTPUT = re.compile(r"\$\{(\w+)\.Outputs\.(\w+)\}")
+# The parameters of consumer.yaml that have a default only because Shared can give their values.
+IN_SHARED = ("Topic", "Tables", "Stack", "AlarmTopic")
 
 
 @rule("W9121", "The template of a nested stack must be readable")
@@ -30,8 +32,12 @@ def _outputs(stack: Interface) -> Iterator[tuple[str, str]]:
     """The resource that reads a missing output, and the problem. An output of the parent is shown at the nested stack."""
     known = as_dict(stack.template.get("Outputs"))
     for resource, part in (*as_dict(stack.parent.get("Resources")).items(), (stack.name, stack.parent.get("Outputs"))):
-        for each in _missing(sorted({output for owner, output in _outputs_in(part) if owner == stack.name}), known):
+        used = sorted({output for owner, output in _outputs_in(part) if owner == stack.name})
+        for each in _missing(used, known):
             yield resource, f"{stack.file} has no output {each}; {_remedy(known)}"
+        is_conditional = as_dict(known.get("Shared")).get("Condition") == "HasInbox"
+        if "Shared" in used and is_conditional and _missing(["InboxTable"], as_dict(stack.arguments)):
+            yield resource, f"{stack.file} has the output Shared only with the parameter InboxTable; add it to {stack.name}"
 
 
 def _parameters(system: System, stack: Interface) -> Iterator[str]:
@@ -41,9 +47,25 @@ def _parameters(system: System, stack: Interface) -> Iterator[str]:
         yield f"{stack.file} has no parameter {name}; {_remedy(known)}"
     for name in _missing([name for name, each in known.items() if "Default" not in each], arguments):
         yield f"{stack.file} needs the parameter {name}; add it to the Parameters"
+    if {"Shared", *IN_SHARED} <= known.keys() and _missing(["Shared"], arguments):
+        for name in _missing(IN_SHARED, arguments):
+            yield f"{stack.file} needs the parameter {name}; add it to the Parameters, or add Shared: !GetAtt Outbox.Outputs.Shared"
+        if arguments.get("Emits"):
+            yield f"{stack.file} needs the parameter Shared for Emits; add Shared: !GetAtt Outbox.Outputs.Shared"
+    if {"Shared", "Emits"} <= known.keys() and _is_other_output(arguments.get("Shared")):
+        yield f"the parameter Shared of {stack.file} must be the output Shared of outbox.yaml"
+    size, window = system.number(arguments.get("BatchSize")), system.number(arguments.get("BatchingWindow"), 0)
+    if "BatchingWindow" in known and size and size > 10 and window == 0:
+        yield f"a BatchSize above 10 needs a BatchingWindow of at least 1 in {stack.file}"
     for name, value in arguments.items():
         if name in known and (needed := _unmet_constraint(system, known[name], system.value(value))):
             yield f"the parameter {name} of {stack.file} must be {needed}"
+
+
+def _is_other_output(shared: Any) -> bool:
+    """Whether a value is known to lack the first field of `Shared`. An import or a parameter can have it."""
+    text = as_text(shared)
+    return shared is not None and not text.startswith("oncebox,") and ("/" in text or "${" not in text)
 
 
 def _unmet_constraint(system: System, parameter: Json, value: Any) -> str | None:

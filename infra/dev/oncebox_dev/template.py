@@ -14,6 +14,8 @@ from .clients import Json
 # The property that names the code of a function, or the template of a nested stack.
 CODE = {"AWS::Serverless::Function": "CodeUri", "AWS::Lambda::Function": "Code"}
 LOCATION = {"AWS::Serverless::Application": "Location", "AWS::CloudFormation::Stack": "TemplateURL"}
+# The parameters of consumer.yaml that have a default only because Shared can give their values.
+IN_SHARED = ("Topic", "Tables", "Stack", "AlarmTopic")
 
 
 @dataclass
@@ -46,6 +48,11 @@ class Template:
                 known = nested[name].body.get("Parameters") or {}
                 if unknown := [str(each) for each in resource["Properties"].get("Parameters") or {} if each not in known]:
                     raise RuntimeError(f"{name} in {path} has no parameter {', '.join(unknown)}; {location} has {list(known)}")
+                # With the empty defaults of these, CloudFormation fails, and the emulator would deploy a consumer without permissions.
+                given = resource["Properties"].get("Parameters") or {}
+                missing = [each for each in IN_SHARED if each not in given]
+                if missing and {"Shared", *IN_SHARED} <= known.keys() and "Shared" not in given:
+                    raise RuntimeError(f"{name} in {path} needs the parameter Shared, or else {', '.join(missing)}")
         return cls(body, nested)
 
     def resources(self, *types: str) -> Iterator[tuple[str, Json]]:

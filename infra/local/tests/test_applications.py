@@ -128,6 +128,43 @@ class Applications(unittest.TestCase):
             [mapping] = responses.pop()["EventSourceMappings"]
             self.assertEqual(mapping["ScalingConfig"], {"MaximumConcurrency": limit})
 
+    def test_parameters_delay_messages_and_size_batches(self):
+        options = "DelaySeconds: 900\n        BatchSize: 50\n        BatchingWindow: 2\n        VisibilityTimeout: 32"
+        delayed = self.apply(stack.deploy, "delayed", TEMPLATE.replace("EventTypes: OrderPlaced", options))
+        for names, expected in ((self.stages[0], (0, 10, 0, 900)), (delayed, (900, 50, 2, 1800))):
+            queue = self.aws["sqs"].get_queue_attributes(QueueUrl=names.queues["charge-order"], AttributeNames=["All"])["Attributes"]
+            [mapping] = self.aws["lambda"].list_event_source_mappings(FunctionName=names.functions["charge-order"])["EventSourceMappings"]
+            [age] = [alarm["Threshold"] for alarm in self.alarms(names) if alarm["MetricName"] == "ApproximateAgeOfOldestMessage"]
+            found = (queue["DelaySeconds"], mapping["BatchSize"], mapping["MaximumBatchingWindowInSeconds"], age)
+            self.assertEqual(tuple(map(int, found)), expected)
+
+    def test_a_consumer_without_a_topic_accepts_its_own_senders_and_those_of_the_outbox(self):
+        own = "Topic: none\n        Senders: arn:aws:iam::000000000000:role/a, arn:aws:iam::000000000000:role/b"
+        text = TEMPLATE.replace("EventTypes: OrderPlaced", own).replace("Default: none", f"Default: {OPERATOR_ROLE_ARN}")
+        names = self.apply(stack.deploy, "webhook", text)
+        self.assertEqual(self.filters(names), [])
+        queue = self.aws["sqs"].get_queue_attributes(QueueUrl=names.queues["charge-order"], AttributeNames=["All"])["Attributes"]
+        _, denial = json.loads(queue["Policy"])["Statement"]
+        roles = [arn.rpartition("/")[2] for arn in denial["Condition"]["StringNotLike"]["aws:PrincipalArn"]]
+        self.assertEqual(roles, ["a", "b", OPERATOR_ROLE_ARN.rpartition("/")[2]])
+
+    def test_a_consumer_can_emit_only_the_aggregate_types_that_it_names(self):
+        names = self.apply(stack.deploy, "emits", TEMPLATE.replace("EventTypes: OrderPlaced", "Emits: Invoice, Account"))
+        self.assertRegex(self.policies(names.functions["charge-order"]), rf"{names.tables['outbox']}.*\['Invoice#\*', 'Account#\*'\]")
+        self.assertNotIn(self.stages[0].tables["outbox"], self.policies(self.stages[0].functions["charge-order"]))
+
+    def test_separate_parameters_give_a_consumer_what_shared_gives_it(self):
+        separate = self.apply(stack.deploy, "separate", (ROOT / "tests" / "install" / "nested-starter.yaml").read_text())
+        for names in (separate, self.stages[0]):
+            self.assertEqual(self.filters(names), [{"event_type": ["OrderPlaced"]}])
+            tables = re.findall(r"table/([\w-]+)", self.policies(names.functions["charge-order"]))
+            self.assertCountEqual(tables, [names.tables[each] for each in ("accounts", "inbox", "quarantine")])
+            self.assertEqual({tuple(alarm["AlarmActions"]) for alarm in self.alarms(names)}, {(names.topics["alarm"],)})
+
+    def test_a_consumer_needs_shared_or_the_parameters_that_it_replaces(self):
+        text = TEMPLATE.replace("ChargeOrderFunctionRole\n        Shared: !GetAtt Outbox.Outputs.Shared", "ChargeOrderFunctionRole")
+        self.assertRaisesRegex(RuntimeError, "ChargeOrder .* needs the parameter Shared", self.apply, stack.deploy, "neither", text)
+
     def test_a_function_with_a_log_group_gets_a_second_queue(self):
         application = re.search(r"(?s)  ChargeOrder:(.*?\n)\n", TEMPLATE)[1]
         names = self.apply(stack.deploy, "twice", with_resources(TEMPLATE, f"  Second:{application}        LogGroup: existing\n"))

@@ -10,19 +10,43 @@ Parameters:
   EventTypes: { Type: CommaDelimitedList, Default: '', Description: 'Such as "OrderPlaced, OrderShipped". The default is every type.' }
   Function: { Type: String, Description: The name of the function. }
   Role: { Type: String, Description: The name of the function's role. SAM calls the role of MyFunction MyFunctionRole. }
-  Topic: { Type: String, Description: The ARN of the standard topic with the events. }
-  Tables: { Type: CommaDelimitedList, Description: The ARNs of the inbox table and the quarantine table. }
-  Stack: { Type: String, Description: The name of the parent stack. It must also be the function's METRICS_NAMESPACE. }
-  AlarmTopic: { Type: String, Description: The ARN of the topic that alarms notify. }
-  Senders: { Type: CommaDelimitedList, Description: 'The ARNs of the roles that can send to the queue besides the topic, or none.' }
+  Shared:
+    Type: CommaDelimitedList
+    Description: The output Shared of outbox.yaml. Without it, Topic, Tables, Stack and AlarmTopic are required.
+    Default: ',,,,,,none'
+  Topic: { Type: String, Default: '', Description: 'The ARN of the standard topic with the events, or none if only Senders send them.' }
+  Tables: { Type: CommaDelimitedList, Default: '', Description: The ARNs of the inbox table and the quarantine table. }
+  Stack: { Type: String, Default: '', Description: The name of the parent stack. It must also be the function's METRICS_NAMESPACE. }
+  AlarmTopic: { Type: String, Default: '', Description: The ARN of the topic that alarms notify. }
+  Senders:
+    Type: CommaDelimitedList
+    Description: The ARNs of the roles that can send to the queue, besides the topic and the Senders of outbox.yaml.
+    Default: none
+  Emits:
+    Type: CommaDelimitedList
+    Description: The aggregate types of the events that handlers emit, such as "Order, Shipment". It needs Shared.
+    Default: ''
   PendingCallsTable: { Type: String, Default: '', Description: 'The name of this table, if the consumer calls a provider.' }
   VisibilityTimeout:
     Type: Number
-    Description: At least 6 times the function's timeout. Messages are otherwise delivered again while they are processed.
+    Description: At least 6 times the function's timeout, plus BatchingWindow. Messages are otherwise delivered again while they are processed.
     Default: 30
     MinValue: 6
     # With more, the queue can delete a message before its last delivery.
     MaxValue: 1200
+  DelaySeconds:
+    Type: Number
+    Description: How long every message waits in the queue before its first delivery.
+    Default: 0
+    MinValue: 0
+    MaxValue: 900
+  BatchSize:
+    Type: Number
+    Description: The most messages in one invocation. More than 10 need a BatchingWindow.
+    Default: 10
+    MinValue: 1
+    MaxValue: 100
+  BatchingWindow: { Type: Number, Default: 0, MinValue: 0, MaxValue: 300, Description: The seconds that Lambda waits to fill a batch. }
   MaximumConcurrency:
     Type: Number
     Description: How many invocations run at the same time. Further messages wait in the queue.
@@ -40,6 +64,15 @@ Conditions:
   CreatesLogGroup: !Equals [!Ref LogGroup, create]
   HasFilter: !Not [!Equals [!Select [0, !Ref EventTypes], '']]
   MakesCalls: !Not [!Equals [!Ref PendingCallsTable, '']]
+  EmitsEvents: !Not [!Equals [!Select [0, !Ref Emits], '']]
+  HasTopic: !Not [!Equals [!Ref Topic, none]]
+  IsDelayed: !Not [!Equals [!Ref DelaySeconds, 0]]
+  # outbox.yaml lists the fields of Shared. A parameter that is set replaces its field.
+  IsShared: !Equals [!Select [0, !Ref Shared], oncebox]
+  SharesTopic: !And [!Condition IsShared, !Equals [!Ref Topic, '']]
+  SharesTables: !And [!Condition IsShared, !Equals [!Select [0, !Ref Tables], '']]
+  SharesStack: !And [!Condition IsShared, !Equals [!Ref Stack, '']]
+  SharesAlarmTopic: !And [!Condition IsShared, !Equals [!Ref AlarmTopic, '']]
 
 Resources:
   # Both queues outlive the stack, because they can hold the only copy of an event.
@@ -49,6 +82,7 @@ Resources:
     UpdateReplacePolicy: Retain
     Properties:
       VisibilityTimeout: !Ref VisibilityTimeout
+      DelaySeconds: !Ref DelaySeconds
       # 14 days and 1000 deliveries are the limits of SQS. The consumer gives up earlier, after 48 hours.
       MessageRetentionPeriod: 1209600
       RedrivePolicy: { deadLetterTargetArn: !GetAtt Dlq.Arn, maxReceiveCount: 1000 }
@@ -60,9 +94,10 @@ Resources:
     Properties: { MessageRetentionPeriod: 1209600, SqsManagedSseEnabled: true }
   Subscription:
     Type: AWS::SNS::Subscription
+    Condition: HasTopic
     DependsOn: QueuePolicy
     Properties:
-      TopicArn: !Ref Topic
+      TopicArn: !If [SharesTopic, !Select [1, !Ref Shared], !Ref Topic]
       Protocol: sqs
       Endpoint: !GetAtt Queue.Arn
       RawMessageDelivery: true
@@ -75,6 +110,8 @@ Resources:
     Properties:
       FunctionName: !Ref Function
       EventSourceArn: !GetAtt Queue.Arn
+      BatchSize: !Ref BatchSize
+      MaximumBatchingWindowInSeconds: !Ref BatchingWindow
       # Without this, Lambda deletes the messages that the consumer reports as failed, and they are lost.
       FunctionResponseTypes: [ReportBatchItemFailures]
       # Without this, a full queue can use up the concurrency of all functions in the account.
@@ -98,7 +135,7 @@ Resources:
             Resource: !GetAtt Queue.Arn
           - Effect: Allow
             Action: [dynamodb:GetItem, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:ConditionCheckItem]
-            Resource: !Ref Tables
+            Resource: !If [SharesTables, !Split ['|', !Select [3, !Ref Shared]], !Ref Tables]
             Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': [!Sub '${Name}#*'] } }
           - !If
             - MakesCalls
@@ -106,6 +143,13 @@ Resources:
               Action: [dynamodb:GetItem, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:ConditionCheckItem, dynamodb:DeleteItem]
               Resource: !Sub 'arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${PendingCallsTable}'
               Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': [!Sub '${Name}#*'] } }
+            - !Ref AWS::NoValue
+          - !If
+            - EmitsEvents
+            - Effect: Allow
+              Action: dynamodb:PutItem
+              Resource: !Select [2, !Ref Shared]
+              Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': !Split [',', !Join ['', [!Join ['#*,', !Ref Emits], '#*']]] } }
             - !Ref AWS::NoValue
           # This also makes the mapping wait for the log group, which the first invocation would otherwise create.
           - !If
@@ -119,17 +163,23 @@ Resources:
       PolicyDocument:
         Version: '2012-10-17'
         Statement:
-          - Effect: Allow
-            Principal: { Service: sns.amazonaws.com }
-            Action: sqs:SendMessage
-            Resource: '*'
-            Condition: { ArnEquals: { 'aws:SourceArn': !Ref Topic } }
+          - !If
+            - HasTopic
+            - Effect: Allow
+              Principal: { Service: sns.amazonaws.com }
+              Action: sqs:SendMessage
+              Resource: '*'
+              Condition: { ArnEquals: { 'aws:SourceArn': !If [SharesTopic, !Select [1, !Ref Shared], !Ref Topic] } }
+            # A sender still needs the permission in its own role. This tells `oncebox doctor` that no subscription is missing.
+            - { Effect: Allow, Principal: { AWS: !Ref AWS::AccountId }, Action: sqs:SendMessage, Resource: '*' }
           # A forged event would be applied like any other. The topic sends as an AWS service, which has no principal ARN.
           - Effect: Deny
             Principal: '*'
             Action: sqs:SendMessage
             Resource: '*'
-            Condition: { StringNotLike: { 'aws:PrincipalArn': !Ref Senders }, BoolIfExists: { 'aws:PrincipalIsAWSService': 'false' } }
+            Condition:
+              StringNotLike: { 'aws:PrincipalArn': !Split ['|', !Join ['|', [!Join ['|', !Ref Senders], !Select [6, !Ref Shared]]]] }
+              BoolIfExists: { 'aws:PrincipalIsAWSService': 'false' }
   OperatorPolicy:
     Type: AWS::IAM::ManagedPolicy
     Properties:
@@ -152,32 +202,36 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties: {
       AlarmDescription: !Sub 'A message of ${Name} needs a person. Run: oncebox quarantine list',
-      Namespace: !Ref Stack, MetricName: Quarantined, Dimensions: [{ Name: consumer, Value: !Ref Name }],
+      Namespace: !If [SharesStack, !Select [4, !Ref Shared], !Ref Stack], MetricName: Quarantined,
+      Dimensions: [{ Name: consumer, Value: !Ref Name }],
       Statistic: Sum, ComparisonOperator: GreaterThanThreshold, Threshold: 0, Period: 300, EvaluationPeriods: 1,
-      TreatMissingData: notBreaching, AlarmActions: [!Ref AlarmTopic] }
+      TreatMissingData: notBreaching, AlarmActions: [!If [SharesAlarmTopic, !Select [5, !Ref Shared], !Ref AlarmTopic]] }
   UnhandledAlarm:
     Type: AWS::CloudWatch::Alarm
     Condition: HasFilter
     Properties: {
       AlarmDescription: !Sub '${Name} acknowledges events without a handler. Add one, or remove the type from EventTypes.',
-      Namespace: !Ref Stack, MetricName: Unhandled, Dimensions: [{ Name: consumer, Value: !Ref Name }],
+      Namespace: !If [SharesStack, !Select [4, !Ref Shared], !Ref Stack], MetricName: Unhandled,
+      Dimensions: [{ Name: consumer, Value: !Ref Name }],
       Statistic: Sum, ComparisonOperator: GreaterThanThreshold, Threshold: 0, Period: 300, EvaluationPeriods: 1,
-      TreatMissingData: notBreaching, AlarmActions: [!Ref AlarmTopic] }
+      TreatMissingData: notBreaching, AlarmActions: [!If [SharesAlarmTopic, !Select [5, !Ref Shared], !Ref AlarmTopic]] }
   # The tenth delivery of a failing message is about 15 minutes after the first.
   RetryAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties: {
       AlarmDescription: !Sub '${Name} keeps failing. Run: oncebox status',
-      Namespace: !Ref Stack, MetricName: Receives, Dimensions: [{ Name: consumer, Value: !Ref Name }],
+      Namespace: !If [SharesStack, !Select [4, !Ref Shared], !Ref Stack], MetricName: Receives,
+      Dimensions: [{ Name: consumer, Value: !Ref Name }],
       Statistic: Maximum, ComparisonOperator: GreaterThanThreshold, Threshold: 9, Period: 300, EvaluationPeriods: 6, DatapointsToAlarm: 1,
-      TreatMissingData: notBreaching, AlarmActions: [!Ref AlarmTopic] }
+      TreatMissingData: notBreaching, AlarmActions: [!If [SharesAlarmTopic, !Select [5, !Ref Shared], !Ref AlarmTopic]] }
+  # The age of a message can include DelaySeconds.
   DelayAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties: {
       AlarmDescription: !Sub '${Name} is too slow, or does not read its queue. Run: oncebox status',
       Namespace: AWS/SQS, MetricName: ApproximateAgeOfOldestMessage, Dimensions: [{ Name: QueueName, Value: !GetAtt Queue.QueueName }],
-      Statistic: Maximum, ComparisonOperator: GreaterThanThreshold, Threshold: 900, Period: 300, EvaluationPeriods: 1,
-      TreatMissingData: notBreaching, AlarmActions: [!Ref AlarmTopic] }
+      Statistic: Maximum, ComparisonOperator: GreaterThanThreshold, Threshold: !If [IsDelayed, 1800, 900], Period: 300, EvaluationPeriods: 1,
+      TreatMissingData: notBreaching, AlarmActions: [!If [SharesAlarmTopic, !Select [5, !Ref Shared], !Ref AlarmTopic]] }
   # SQS delivers nothing while 120,000 messages are in flight, which includes those that wait for a retry.
   InFlightAlarm:
     Type: AWS::CloudWatch::Alarm
@@ -185,21 +239,21 @@ Resources:
       AlarmDescription: !Sub 'So many messages of ${Name} wait for a retry that SQS will stop delivering. Run: oncebox status',
       Namespace: AWS/SQS, MetricName: ApproximateNumberOfMessagesNotVisible, Dimensions: [{ Name: QueueName, Value: !GetAtt Queue.QueueName }],
       Statistic: Maximum, ComparisonOperator: GreaterThanThreshold, Threshold: 60000, Period: 300, EvaluationPeriods: 1,
-      TreatMissingData: notBreaching, AlarmActions: [!Ref AlarmTopic] }
+      TreatMissingData: notBreaching, AlarmActions: [!If [SharesAlarmTopic, !Select [5, !Ref Shared], !Ref AlarmTopic]] }
   CrashAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties: {
       AlarmDescription: !Sub '${Name} cannot start, or crashes. Its log has the reason.',
       Namespace: AWS/Lambda, MetricName: Errors, Dimensions: [{ Name: FunctionName, Value: !Ref Function }],
       Statistic: Sum, ComparisonOperator: GreaterThanThreshold, Threshold: 0, Period: 300, EvaluationPeriods: 6, DatapointsToAlarm: 2,
-      TreatMissingData: notBreaching, AlarmActions: [!Ref AlarmTopic] }
+      TreatMissingData: notBreaching, AlarmActions: [!If [SharesAlarmTopic, !Select [5, !Ref Shared], !Ref AlarmTopic]] }
   DlqAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties: {
       AlarmDescription: !Sub '${Name} crashes, or cannot write to its quarantine table. Run: oncebox status',
       Namespace: AWS/SQS, MetricName: ApproximateNumberOfMessagesVisible, Dimensions: [{ Name: QueueName, Value: !GetAtt Dlq.QueueName }],
       Statistic: Maximum, ComparisonOperator: GreaterThanThreshold, Threshold: 0, Period: 300, EvaluationPeriods: 1,
-      TreatMissingData: notBreaching, AlarmActions: [!Ref AlarmTopic] }
+      TreatMissingData: notBreaching, AlarmActions: [!If [SharesAlarmTopic, !Select [5, !Ref Shared], !Ref AlarmTopic]] }
 
 Outputs:
   QueueUrl: { Value: !Ref Queue }

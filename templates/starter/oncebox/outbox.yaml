@@ -11,6 +11,7 @@ Parameters:
     ConstraintDescription: must have at most 49 characters, because the name of a function can have 64
   Architecture: { Type: String, AllowedValues: [arm64, x86_64] }
   QuarantineTable: { Type: String, Description: The name of the table for events that the topic rejects. }
+  InboxTable: { Type: String, Default: '', Description: The name of the inbox table. The output Shared needs it. }
   AlarmTopic: { Type: String, Description: The ARN of the topic that alarms notify. }
   Senders:
     Type: CommaDelimitedList
@@ -20,6 +21,7 @@ Parameters:
 
 Conditions:
   KeepsRows: !Not [!Equals [!Ref KeepDays, 0]]
+  HasInbox: !Not [!Equals [!Ref InboxTable, '']]
 
 Resources:
   # It outlives the stack, because it can hold the only copy of an event.
@@ -249,4 +251,20 @@ Outputs:
   TableArn: { Value: !GetAtt OutboxTable.Arn, Description: A producer needs dynamodb:PutItem on it. }
   Routes: { Value: !Sub '{"*":["${EventsTopic}"]}', Description: For ROUTES of a producer. }
   Topic: { Value: !Ref EventsTopic, Description: For the parameter Topic of a consumer. }
+  # The other applications select these fields by their position, and | separates the items of a list in a field.
+  Shared:
+    Condition: HasInbox
+    Description: For the parameter Shared of consumers and producers.
+    Value: !Join
+      - ','
+      - - oncebox
+        - !Ref EventsTopic
+        - !GetAtt OutboxTable.Arn
+        - !Join
+          - '|'
+          - - !Sub 'arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${InboxTable}'
+            - !Sub 'arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${QuarantineTable}'
+        - !Ref Stack
+        - !Ref AlarmTopic
+        - !Join ['|', !Ref Senders]
   OperatorPolicy: { Value: !Ref OperatorPolicy, Description: Lets the operator's tool replay events. }

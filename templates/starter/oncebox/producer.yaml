@@ -1,0 +1,50 @@
+AWSTemplateFormatVersion: '2010-09-09'
+Description: oncebox - makes a function a producer, with its permissions and its log group.
+
+Parameters:
+  Emits: { Type: CommaDelimitedList, Description: 'The aggregate types of its events, such as "Order, Shipment". It can write no others.' }
+  IdempotentApi:
+    Type: String
+    Description: The name of the API in the code, if it stores idempotency keys. The function can write only inbox rows with this name.
+    Default: ''
+    AllowedPattern: '[^#*?$]*'
+    ConstraintDescription: 'must not contain #, *, ? or $'
+  Function: { Type: String, Description: The name of the function. }
+  Role: { Type: String, Description: The name of the function's role. SAM calls the role of MyFunction MyFunctionRole. }
+  Shared: { Type: CommaDelimitedList, Description: 'The output Shared of outbox.yaml, which lists its fields.' }
+  LogRetentionDays: { Type: Number, Default: 30 }
+  LogGroup:
+    Type: String
+    Description: Choose existing if the function has run before, or if another application creates its log group.
+    Default: create
+    AllowedValues: [create, existing]
+
+Conditions:
+  CreatesLogGroup: !Equals [!Ref LogGroup, create]
+  IsIdempotent: !Not [!Equals [!Ref IdempotentApi, '']]
+
+Resources:
+  Policy:
+    Type: AWS::IAM::Policy
+    Properties:
+      # A role can have several of these applications, and each policy of a role needs its own name.
+      PolicyName: !Ref AWS::StackName
+      Roles: [!Ref Role]
+      PolicyDocument:
+        Version: '2012-10-17'
+        Statement:
+          - Effect: Allow
+            Action: dynamodb:PutItem
+            Resource: !Select [2, !Ref Shared]
+            Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': !Split [',', !Join ['', [!Join ['#*,', !Ref Emits], '#*']]] } }
+          - !If
+            - IsIdempotent
+            - Effect: Allow
+              Action: dynamodb:PutItem
+              Resource: !Select [0, !Split ['|', !Select [3, !Ref Shared]]]
+              Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': [!Sub '${IdempotentApi}#*'] } }
+            - !Ref AWS::NoValue
+  Logs:
+    Type: AWS::Logs::LogGroup
+    Condition: CreatesLogGroup
+    Properties: { LogGroupName: !Sub '/aws/lambda/${Function}', RetentionInDays: !Ref LogRetentionDays }
