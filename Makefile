@@ -159,6 +159,10 @@ watch: ## run `cargo lambda watch` with an emulator: PORT=9000
 check-release: ## check the packages of build-release
 	@python3 infra/local/release_check.py
 
+.PHONY: version
+version: ## set the version of all packages: VERSION=0.1.1
+	@python3 infra/version.py '$(VERSION)'
+
 PACKAGES := $(CURDIR)/target/packages
 
 .PHONY: package

@@ -14,7 +14,7 @@ from bootstrap import LOCAL, ROOT
 from oncebox_dev import stack
 from oncebox_dev.clients import clients, invoke
 from oncebox_dev.emulator import ARCHITECTURE, Emulator, variables
-from projects import TARGET, from_git, from_packages
+from projects import TARGET, from_git, from_packages, home
 from user import PATIENCE_SECONDS, documented, eventually
 
 INSTALL, DEPLOY = "how-to/install.md", "how-to/deploy.md"
@@ -111,6 +111,17 @@ class Products:
         project.run("cdk bootstrap --no-notices aws://000000000000/$AWS_REGION")
         project.run("cdk deploy --no-notices --app 'node app.js' --require-approval never")
         self.assert_charges(aws, stack.names(aws, "shop"), 450)
+
+
+class Pinned(Step):
+    def test_libraries_are_pinned_by_commit_and_by_tag(self):
+        shell = home()
+        commit = shell.run("git -C oncebox.git tag --force v0.0.0 main >/dev/null 2>&1\ngit -C oncebox.git rev-parse main").strip()
+        for option, rev in (("--rev", commit), ("--tag", "v0.0.0")):
+            project = shell.cd(f"pinned{option}").export(rev=rev)
+            project.run("cargo init --vcs none\n" + documented(INSTALL, "cargo add", "$rev").replace("--rev", option))
+            pinned = rf"\(file://\S+\?{option[2:]}={rev}#{commit[:8]}\)"
+            self.assertRegex(project.run("cargo tree --depth 1"), rf"(?s)oncebox v\S+ {pinned}.*oncebox-testing v\S+ {pinned}")
 
 
 class FromGit(Products, Step):
