@@ -7,7 +7,7 @@ use oncebox::config::Reader;
 use oncebox::consumer::{Builder, HandlerError, Verdict};
 use oncebox::effect::Effects;
 use oncebox::event::Message;
-use oncebox::http::{Config, HttpCall, OnUnknown, Request, Response};
+use oncebox::http::{Config, HttpCall, OnUnknown, Provider, Request, Response};
 use oncebox::inbox::InboxTable;
 use oncebox::operations::{PendingCalls, Resolution};
 use oncebox_testing::{ProviderResult, ScriptedTransport};
@@ -18,7 +18,7 @@ use crate::system::{STORED, System, message, with_other_data};
 const URL: &str = "https://pay.test/v1";
 
 async fn capture(event: Message<Paid>) -> Result<HttpCall, HandlerError> {
-    let request = Request::post("/other").body("second");
+    let request = Request::post("/captures?mode=test").body("second");
     Ok(match &*event.account {
         "answered" => HttpCall::not_idempotent(request, OnUnknown::Quarantine).then(|response, _| async move {
             assert_eq!((response.status(), response.body()), (201, &b"receipt"[..]));
@@ -109,6 +109,37 @@ async fn an_unknown_call_is_not_sent_until_an_operator_has_resolved_it() {
         assert_eq!(system.deliver(payment(), message("unknown")).await, Verdict::Applied);
         assert_eq!(transport.requests().len(), requests);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_discarded_call_loses_its_request_and_is_not_sent_again() {
+    let (system, transport) = (System::in_memory().await, ScriptedTransport::default());
+    let calls = PendingCalls::new(system.database.clone(), "remote");
+    for _ in 0..2 {
+        let entry = system.quarantined("payment", "unknown").await.unwrap();
+        let call = calls.find(&entry.message).await.unwrap();
+        assert_eq!(call.sent_key(), None);
+        calls.discard(&call, &system.quarantine(), &entry, system.deadline()).await.unwrap();
+        let verdict = system.deliver(payment(&system, &transport, URL), message("unknown")).await;
+        assert!(verdict.error().unwrap().contains("discard this copy"), "{verdict:?}");
+    }
+    let row = system.rows("remote").await.into_iter().find(|row| row.contains_key("discarded_at")).unwrap();
+    assert!(["url", "method", "headers", "body", "heard"].iter().all(|name| !row.contains_key(*name)), "{row:?}");
+    assert!(transport.requests().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pending_call_is_not_continued_by_another_operation() {
+    let (system, transport) = (System::in_memory().await, ScriptedTransport::default());
+    let void = async |_: Message<Paid>| {
+        Ok::<_, HandlerError>(HttpCall::idempotent(Request::post("/voids"), Duration::from_secs(86_400)))
+    };
+    for (account, expected) in [("lost", "unknown"), ("answered", "permanent")] {
+        let provider = Provider::new("remote", URL, Arc::new(transport.clone())).unwrap();
+        let consumer = system.consumer("payment").inbox("inbox").http(provider).on(void);
+        assert_eq!(system.deliver(consumer, message(account)).await.name(), expected);
+    }
+    assert!(transport.requests().is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,3 +6,4 @@ mod crashes;
 mod delivery;
 mod network;
 mod results;
+mod states;

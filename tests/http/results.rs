@@ -341,8 +341,7 @@ fn effects_whose_condition_is_false_do_not_repeat_the_call() {
         let scenario = scenario.retried().then_applied();
         let scenario = scenario.when(&event("permanent")).then_quarantined(Reason::Permanent, "the receipt is closed");
         scenario.republished().then_quarantined(Reason::Permanent, "the receipt is closed");
-        let repeats = if guarantee == Guarantee::ExactlyOnce { 2 } else { 0 };
-        assert_eq!(provider.requests().len(), 3 + repeats, "{guarantee:?}");
+        assert_eq!(provider.requests().len(), 3, "{guarantee:?}");
     }
 }
 
@@ -461,6 +460,8 @@ impl Write for Log {
 fn a_repeated_call_is_logged_and_counted() {
     let log = Log::default();
     let writer = log.clone();
+    // With only one subscriber, a line that another test reaches first would be disabled for all.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let _guard = tracing::subscriber::set_default(telemetry::subscriber("info", move || writer.clone()));
     let is_reported = || {
         let lines = log.take();

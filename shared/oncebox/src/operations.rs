@@ -4,6 +4,7 @@
 //! in every release.
 
 pub use crate::call::pending::{PendingCall, PendingCallError, PendingCalls, Resolution};
+pub use crate::call::state::{Advice, CallState};
 pub use crate::consumer::schedule::retry_delay::check_receive_count;
 #[cfg(feature = "aws")]
 pub use crate::entry::{EnvParts, Invoke, Wired};

@@ -62,6 +62,9 @@ pub(crate) async fn resolve(world: &World, database: &Database, message: &Quaran
         .await;
     let request = (format!("/{}", message.owner), fact(&message.body).unwrap().name);
     let is_executed = lock(&world.provider).calls.contains_key(&request);
+    if call.response.is_some() {
+        return;
+    }
     let resolution = if is_executed { Resolution::Executed(Response::new(200, "")) } else { Resolution::NotExecuted };
     calls.resolve(&call, resolution, Deadline::after(database.now(), Duration::from_secs(600))).await.unwrap();
 }

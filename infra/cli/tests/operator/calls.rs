@@ -47,6 +47,12 @@ async fn is_pending(stack: &Stack, key: &str) -> bool {
 
 pub(crate) async fn the_output_of_a_resolved_call_reaches_its_effects(stack: &Stack, tool: &Tool<'_>) {
     assert_eq!(deliver(stack, "order-api", "42").await, "unknown");
+    let advice = tool.json(&["trace", "order-api#42"]).1["next"].to_string();
+    assert!(advice.contains("search by the event's data") && !advice.contains("key"), "{advice}");
+    let file = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("event-with-another-id.json");
+    std::fs::write(&file, r#"{"specversion":"1.0","id":"43","source":"order-api","type":"Paid","data":{}}"#).unwrap();
+    let edited = tool.run(&["quarantine", "edit", "42", "--file", file.to_str().unwrap(), "--yes"]);
+    assert!(String::from_utf8_lossy(&edited.stderr).contains("cannot be edited"), "{edited:?}");
     let tried = tool.run(&["quarantine", "redrive", "42", "--dry-run"]);
     assert!(String::from_utf8_lossy(&tried.stderr).contains("oncebox quarantine resolve"), "{tried:?}");
     let (status, resolved) =
@@ -75,6 +81,10 @@ pub(crate) async fn a_call_is_kept_until_its_last_message_is_discarded(stack: &S
     }
     for (target, messages, is_kept) in [("m-1", 1, true), ("copied", 2, false)] {
         assert_eq!(tool.json(&["quarantine", "discard", target, "--yes", "--rate", "1000"]).1["done"], messages);
-        assert_eq!(is_pending(stack, "order-api#copied").await, is_kept, "{target}");
+        let call = stack.item("pending-calls", ["pk", "notification#order-api#copied"]).await;
+        assert_eq!((call.contains_key("body"), call.contains_key("discarded_at")), (is_kept, !is_kept), "{target}");
     }
+    assert_eq!(deliver(stack, "order-api", "copied").await, "permanent");
+    assert_eq!(tool.json(&["quarantine", "redrive", "copied", "--yes"]).1["done"], 0);
+    assert_eq!(tool.json(&["quarantine", "discard", "copied", "--yes"]).1["done"], 1);
 }

@@ -1,5 +1,6 @@
 //! A call through any async client.
 
+use std::any::TypeId;
 use std::error::Error;
 use std::time::Duration;
 
@@ -94,7 +95,9 @@ impl ClientCall {
     /// Calls a provider that honours an idempotency key, which it remembers for `key_lifetime`.
     ///
     /// `call` gets the input and the key of the first attempt, and must build its request from them alone. The input is
-    /// stored as JSON of at most 128 KiB, so it must not contain credentials. The client can retry.
+    /// stored as JSON of at most 128 KiB, so it must not contain credentials.
+    ///
+    /// The client can retry. Its error describes only its last request, so key and input stay after every [`CallError`].
     pub fn idempotent<I, F, Fut, O>(provider: impl Into<String>, key_lifetime: Duration, input: I, call: F) -> Self
     where
         I: Serialize + DeserializeOwned + Send,
@@ -114,7 +117,8 @@ impl ClientCall {
         let input = serde_json::to_vec(&input).ok().filter(|_| finite::check(&input).is_ok());
         let function = input.is_some().then_some(function);
         let idempotency = Idempotency::Key { header: KEY_HEADER.to_owned(), lifetime: key_lifetime };
-        let plan = Plan::new(Request::through_client(input.unwrap_or_default()), idempotency);
+        let mut plan = Plan::new(Request::through_client(input.unwrap_or_default()), idempotency);
+        plan.closures.call = Some(TypeId::of::<F>());
         Self { provider: provider.into(), plan, function }
     }
 
@@ -129,8 +133,19 @@ impl ClientCall {
         O: Serialize,
     {
         let function: Function = Box::new(|_input, _key| Box::pin(async move { call().await.map(response) }));
-        let plan = Plan::new(Request::through_client(Vec::new()), Idempotency::None(on_unknown));
+        let mut plan = Plan::new(Request::through_client(Vec::new()), Idempotency::None(on_unknown));
+        plan.closures.call = Some(TypeId::of::<F>());
         Self { provider: provider.into(), plan, function: Some(function) }
+    }
+
+    /// Names the operation, such as `capture`. A pending call is continued only by a call with the same name, so the
+    /// effects of one operation are never committed for another.
+    ///
+    /// Without a name, the closures identify the operation, but only until the next deployment. Set one if a handler can
+    /// choose between operations of one provider, or if a later version might.
+    pub fn operation(mut self, name: impl Into<String>) -> Self {
+        self.plan.operation = Some(name.into());
+        self
     }
 
     /// Sets the effects of the call's output (default: none), which are committed together with the inbox key.

@@ -1,15 +1,17 @@
+//! Runs the call of one delivery: lease, request, commit. [`state`](super::state) decides whether it may.
+
 use std::time::Duration;
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
-use jiff::Timestamp;
 
+use super::operation::Operation;
 use super::pending::PendingCall;
 use super::plan::{CallResult, Idempotency, MIN_TIMEOUT, OnUnknown, Plan, Sender, Target};
 use super::response::Response;
-use super::withdrawn::{incomplete, unknown, withdrawn};
+use super::state::{Step, incomplete, unknown};
 use crate::dynamodb::{Item, WriteError};
 use crate::effect::Reads;
-use crate::engine::{Attempt, Committer, Delivery, MAX_RUNS, Verdict, id_reused, id_reused_by, out_of_runs};
+use crate::engine::{Attempt, Committer, Delivery, MAX_RUNS, Verdict, id_reused, out_of_runs};
 use crate::inbox::{InboxKey, TransactionFailure};
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
@@ -40,12 +42,15 @@ struct Lease {
     pending: PendingCall,
     /// Whether this delivery started the call, so that no earlier one can have sent the request.
     is_first: bool,
+    step: Step,
 }
 
 /// What happens to the pending call if its effects were not committed.
 enum LeaseEnd {
     /// It stays, for the next delivery or for an operator.
     Release(Verdict, Option<String>),
+    /// It stays with this response.
+    KeepResponse(Verdict, Response),
     /// It is deleted, because the request was not carried out. The next delivery starts a new call.
     Delete(Verdict),
 }
@@ -59,7 +64,10 @@ impl Execution<'_> {
             Ok(Some(row)) => PendingCall::read(&row),
             Err(error) => return Verdict::Transient(redacted_message(&error)),
         };
-        existing.ok_or_else(incomplete).and_then(|call| self.take_over(call)).err().unwrap_or(Verdict::Applied)
+        match existing.ok_or_else(incomplete).and_then(|call| self.next_step(&call)) {
+            Ok(Step::Send | Step::Commit(_)) => Verdict::Applied,
+            Ok(Step::Forget(verdict)) | Err(verdict) => verdict,
+        }
     }
 
     /// Makes the call, or continues one that an earlier delivery started, and commits the effects of its response.
@@ -70,15 +78,19 @@ impl Execution<'_> {
         };
         crate::fault::point("http-after-start");
         let end = match self.response(&lease, sender).await {
-            Ok(response) => match self.commit(&lease, response).await {
+            Ok(response) => match self.commit(&lease, response.clone()).await {
                 verdict @ (Verdict::Applied | Verdict::Duplicate | Verdict::Stale) => return verdict,
-                verdict => LeaseEnd::Release(verdict, None),
+                verdict => LeaseEnd::KeepResponse(verdict, response),
             },
             Err(end) => end,
         };
         match end {
             LeaseEnd::Release(verdict, error) => {
-                self.release(&lease, error.as_deref()).await;
+                self.release(&lease, error.as_deref(), None).await;
+                verdict
+            }
+            LeaseEnd::KeepResponse(verdict, response) => {
+                self.release(&lease, None, Some(&response)).await;
                 verdict
             }
             LeaseEnd::Delete(verdict) => {
@@ -103,14 +115,15 @@ impl Execution<'_> {
         self.timeout(Duration::ZERO).ok_or(Verdict::NotStarted)?;
         let mut pending = self.new_call();
         let mut replaces: Option<String> = None;
-        let mut may_repeat = false;
+        let mut step = Step::Send;
         for _ in 0..MAX_LEASE_ATTEMPTS {
             let Err(error) = self.store(&inbox_key, &pending, replaces.as_deref()).await? else {
-                if may_repeat {
+                let sends_again = self.plan.idempotency == Idempotency::None(OnUnknown::SendAgain);
+                if sends_again && replaces.is_some() && matches!(step, Step::Send) {
                     self.delivery.trace.call_repeated();
                     tracing::warn!("sending a request again although it may have been carried out");
                 }
-                return Ok(Lease { pending, is_first: replaces.is_none() });
+                return Ok(Lease { pending, is_first: replaces.is_none(), step });
             };
             match inbox_key.explain(&error, 0) {
                 TransactionFailure::Duplicate => return Err(Verdict::Duplicate),
@@ -119,11 +132,11 @@ impl Execution<'_> {
                 TransactionFailure::Retryable => return Err(Verdict::Transient(redacted_message(&error))),
                 TransactionFailure::OutcomeUnknown => {
                     // The row may exist, but no request was sent.
-                    let lease = Lease { pending, is_first: replaces.is_none() };
+                    let lease = Lease { pending, is_first: replaces.is_none(), step };
                     if lease.is_first {
                         self.delete(&lease).await
                     } else {
-                        self.release(&lease, None).await
+                        self.release(&lease, None, None).await
                     }
                     return Err(Verdict::Transient(redacted_message(&error)));
                 }
@@ -131,16 +144,13 @@ impl Execution<'_> {
             }
             let Some(row) = self.existing(&pending, &error).await? else {
                 // The other delivery has finished in the meantime.
-                (pending, replaces, may_repeat) = (self.new_call(), None, false);
+                (pending, replaces, step) = (self.new_call(), None, Step::Send);
                 continue;
             };
             let existing = PendingCall::read(&row).ok_or_else(incomplete)?;
-            let existing = self.take_over(existing)?;
-            may_repeat =
-                existing.response.is_none() && self.plan.idempotency == Idempotency::None(OnUnknown::SendAgain);
+            step = self.next_step(&existing)?;
             replaces = Some(existing.lease.clone());
-            let PendingCall { lease, lease_until, .. } = self.new_call();
-            pending = PendingCall { lease, lease_until, ..existing };
+            pending = self.take_over(existing);
         }
         Err(Verdict::Transient("other deliveries of this event are processing the call".to_owned()))
     }
@@ -150,6 +160,7 @@ impl Execution<'_> {
         let now = database.now();
         let end = self.delivery.deadline.instant().max(now);
         let lease = database.new_id().to_string();
+        let operation = self.operation();
         PendingCall {
             request: self.plan.request.clone(),
             response: None,
@@ -166,6 +177,10 @@ impl Execution<'_> {
             provider_name: self.target.name.clone(),
             pk: PendingCall::partition_key(&self.committer.consumer, self.delivery.event),
             content_hash: self.delivery.event.content_hash(),
+            url_hash: operation.url_hash(),
+            operation: operation.name(),
+            code: operation.code(),
+            discarded: None,
             format_1: None,
             lease,
         }
@@ -203,100 +218,56 @@ impl Execution<'_> {
         row.map_err(|error| Verdict::Transient(redacted_message(&error)))
     }
 
-    /// Returns the call of an earlier delivery if this one can continue it.
-    fn take_over(&self, mut existing: PendingCall) -> Result<PendingCall, Verdict> {
-        if existing.is_of_other_event(self.delivery.event) {
-            return Err(id_reused_by("has a pending call"));
-        }
-        let now = self.committer.database.now();
-        let remaining = existing.lease_until.saturating_sub(now.as_millisecond());
-        if remaining > 0 {
-            self.delivery.trace.retry_at(Timestamp::from_millisecond(existing.lease_until).unwrap_or(now));
-            return Err(Verdict::Transient(format!(
-                "another delivery of this event is sending the request; its lease expires in {remaining} ms"
-            )));
-        }
-        if let Some(stored) = &existing.format_1 {
-            // Format 1 has a whole URL, and leaves it to the handler whether the provider gets the key.
-            match self.target.path_of(&stored.url) {
-                Some(path) => existing.request.path = path,
-                None if existing.response.is_some() => {}
-                None => {
-                    return Err(unknown(&format!(
-                        "the first request was sent to another URL, at {}",
-                        existing.provider
-                    )));
-                }
-            }
-            let PendingCall { provider, key_header, content_hash, .. } = self.new_call();
-            existing = PendingCall { provider, key_header, content_hash, ..existing };
-        }
-        if !self.target.owns(&existing) {
-            return Err(withdrawn(
-                &format!("the handler now calls another provider than {}", existing.provider),
-                &existing,
-            ));
-        }
-        if existing.response.is_none() {
-            self.check_repeat(&existing)?;
-        }
-        Ok(existing)
+    fn operation(&self) -> Operation<'_> {
+        Operation { plan: self.plan, target: &self.target }
     }
 
-    /// Checks that a request can be sent again although an earlier delivery may have sent it.
-    fn check_repeat(&self, pending: &PendingCall) -> Result<(), Verdict> {
-        let problem = match &self.plan.idempotency {
-            Idempotency::None(OnUnknown::SendAgain) => return Ok(()),
-            Idempotency::None(OnUnknown::Quarantine) => {
-                "an earlier delivery sent the request and stored no response".to_owned()
-            }
-            Idempotency::Key { .. } if pending.provider != self.target.address => {
-                format!("the first request was sent to another provider, {}", pending.provider)
-            }
-            Idempotency::Key { header, .. } if pending.key_header.as_ref() != Some(header) => {
-                format!("the first request was sent without the header {header}")
-            }
-            Idempotency::Key { lifetime, .. } => {
-                // The request must arrive before the provider forgets the key.
-                let now = self.committer.database.now();
-                let age = u64::try_from(now.as_millisecond().saturating_sub(pending.started_at)).unwrap_or_default();
-                if Duration::from_millis(age).saturating_add(self.plan.timeout) < *lifetime {
-                    return Ok(());
-                }
-                let (age, lifetime) = (age / 1000, lifetime.as_secs());
-                format!("the first request was sent {age} s ago, and the provider remembers its key for {lifetime} s")
-            }
-        };
-        Err(unknown(&match &pending.last_error {
-            Some(error) => format!("{problem}; last error: {error}"),
-            None => problem,
-        }))
+    fn next_step(&self, existing: &PendingCall) -> Result<Step, Verdict> {
+        existing.next_step(self.plan, &self.operation(), self.delivery, self.committer.database.now())
+    }
+
+    /// Returns the call of an earlier delivery with the lease of this one, in today's format.
+    fn take_over(&self, mut existing: PendingCall) -> PendingCall {
+        let own = self.new_call();
+        if existing.format_1.is_some() {
+            existing.request.path = self.operation().path_of(&existing).unwrap_or(own.request.path);
+            (existing.content_hash, existing.format_1) = (own.content_hash, None);
+        }
+        if existing.response.is_none() {
+            // The next request has the key of this plan, or none.
+            existing.key_header = own.key_header;
+        }
+        PendingCall { lease: own.lease, lease_until: own.lease_until, code: own.code, ..existing }
     }
 
     /// Returns the stored response, or sends the request.
     async fn response(&self, lease: &Lease, sender: impl Sender) -> Result<Response, LeaseEnd> {
-        if let Some(stored) = &lease.pending.response {
-            if self.plan.accepts(stored) {
-                return Ok(stored.clone());
-            }
-            let problem = format!("the provider responded to an earlier delivery with status {}", stored.status());
-            // Format 1 stores a rejection too, which must not prevent a corrected request.
-            if lease.pending.format_1.is_some() && (400..500).contains(&stored.status()) {
-                return Err(LeaseEnd::Delete(Verdict::Permanent(format!("{problem}; a redrive sends a new request"))));
-            }
-            return Err(LeaseEnd::Release(Verdict::Permanent(problem), None));
+        match &lease.step {
+            Step::Commit(stored) => return Ok(stored.clone()),
+            Step::Forget(verdict) => return Err(LeaseEnd::Delete(verdict.clone())),
+            Step::Send => {}
         }
-        let result = self.send(lease, sender).await.map_err(|verdict| lease.not_executed(verdict))?;
+        let result = self.send(lease, sender).await.map_err(|verdict| lease.not_sent(verdict))?;
         crate::fault::point("http-after-response");
+        let is_only_request = lease.is_first && !self.plan.client_can_retry();
         match result {
             CallResult::Accepted(response) => {
                 self.store_response(lease, &response).await?;
                 Ok(response)
             }
-            CallResult::Rejected(problem) => Err(lease.not_executed(Verdict::Permanent(problem))),
-            CallResult::Retry(problem) => Err(LeaseEnd::Release(Verdict::Transient(problem.clone()), Some(problem))),
+            CallResult::Rejected(problem) if is_only_request => Err(LeaseEnd::Delete(Verdict::Permanent(problem))),
+            CallResult::NotExecuted(problem) if is_only_request => Err(LeaseEnd::Delete(Verdict::Transient(problem))),
+            CallResult::Rejected(problem) => {
+                let verdict = Verdict::Permanent(format!(
+                    "{problem}; an earlier request may have been carried out, so a redrive sends the same one; to send a \
+                     new one, ask the provider, then use: oncebox quarantine resolve"
+                ));
+                Err(LeaseEnd::Release(verdict, Some(problem)))
+            }
+            CallResult::Retry(problem) | CallResult::NotExecuted(problem) => {
+                Err(LeaseEnd::Release(Verdict::Transient(problem.clone()), Some(problem)))
+            }
             CallResult::Unknown(problem) => Err(LeaseEnd::Release(unknown(&problem), Some(problem))),
-            CallResult::NotExecuted(problem) => Err(lease.not_executed(Verdict::Transient(problem))),
         }
     }
 
@@ -310,7 +281,7 @@ impl Execution<'_> {
         authorized.map_err(|_| Verdict::Transient("the credentials were not available in time".to_owned()))??;
         if !lease.is_first {
             // The lifetime of the key can have passed in the meantime.
-            self.check_repeat(&lease.pending)?;
+            lease.pending.check_repeat(self.plan, &self.operation(), database.now())?;
         }
         let credentials_time = remaining.saturating_sub(self.delivery.deadline.remaining(database.now()));
         let timeout = self.timeout(credentials_time).ok_or(Verdict::NotStarted)?;
@@ -325,7 +296,7 @@ impl Execution<'_> {
         let Delivery { now: start, deadline, trace, .. } = self.delivery;
         let now = self.committer.database.now();
         let remaining = deadline.remaining(now);
-        if matches!(self.plan.idempotency, Idempotency::Key { .. }) {
+        if self.plan.has_key() {
             return self.timeout_within(remaining);
         }
         let own_time = Duration::from_micros(trace.sample(now).handler).saturating_add(credentials_time);
@@ -339,9 +310,10 @@ impl Execution<'_> {
         Some(self.plan.timeout.min(available)).filter(|timeout| *timeout >= MIN_TIMEOUT)
     }
 
-    /// Stores the response if the request cannot be sent again, so that a crash does not make the outcome unknown.
+    /// Stores the response, so that a crash does not make the outcome unknown. The first attempt with a key saves this
+    /// write, because it usually commits, and can otherwise be repeated.
     async fn store_response(&self, lease: &Lease, response: &Response) -> Result<(), LeaseEnd> {
-        if matches!(self.plan.idempotency, Idempotency::Key { .. }) {
+        if self.plan.has_key() && lease.is_first {
             return Ok(());
         }
         let update = lease.pending.add_response(self.table, response);
@@ -384,10 +356,10 @@ impl Execution<'_> {
         out_of_runs()
     }
 
-    async fn release(&self, lease: &Lease, error: Option<&str>) {
+    async fn release(&self, lease: &Lease, error: Option<&str>, response: Option<&Response>) {
         let database = &self.committer.database;
         let now = database.now();
-        let Ok(update) = lease.pending.release(self.table, now.as_millisecond(), error) else { return };
+        let Ok(update) = lease.pending.release(self.table, now.as_millisecond(), error, response) else { return };
         let deadline = self.delivery.deadline.min(Deadline::after(now, RELEASE_TIMEOUT));
         if let Err(error @ (WriteError::Rejected { .. } | WriteError::Unavailable { .. })) =
             database.update(&update, deadline).await
@@ -410,9 +382,8 @@ impl Execution<'_> {
 }
 
 impl Lease {
-    /// Ends the lease after a request that was not carried out. If an earlier delivery sent the request too, that one may
-    /// have been carried out, so the pending call must stay.
-    fn not_executed(&self, verdict: Verdict) -> LeaseEnd {
+    /// Ends the lease before a request was sent. The pending call stays if an earlier delivery may have sent one.
+    fn not_sent(&self, verdict: Verdict) -> LeaseEnd {
         if self.is_first { LeaseEnd::Delete(verdict) } else { LeaseEnd::Release(verdict, None) }
     }
 }

@@ -10,7 +10,7 @@ use reqwest::Method;
 use super::request::Request;
 use super::response::Response;
 use crate::dynamodb::attributes::{Attributes, UpdateExpression, number, string, strings};
-use crate::dynamodb::{Database, Item, StoreError, WriteError};
+use crate::dynamodb::{CancelCode, Database, Item, StoreError, WriteError};
 use crate::event::{Envelope, is_other_content};
 use crate::format1::{self, StoredCall};
 use crate::quarantine::table::Quarantine;
@@ -41,6 +41,16 @@ mod names {
     pub(super) const PROVIDER: &str = "provider";
     /// Absent for an HTTP provider without a name.
     pub(super) const PROVIDER_NAME: &str = "provider_name";
+    /// A hash of the HTTP provider's URL at the first request.
+    pub(super) const URL_HASH: &str = "url_hash";
+    /// The name of the operation, if it has one.
+    pub(super) const OPERATION: &str = "operation";
+    /// Hashes of the executable and of the closures of the call.
+    pub(super) const CODE: &str = "code";
+    /// Epoch milliseconds at which an operator discarded the event.
+    pub(super) const DISCARDED_AT: &str = "discarded_at";
+    /// Whether a discarded call had a response.
+    pub(super) const EXECUTED: &str = "executed";
     pub(super) const METHOD: &str = "method";
     pub(super) const PATH: &str = "path";
     pub(super) const HEADERS: &str = "headers";
@@ -50,19 +60,22 @@ mod names {
     pub(super) const RESPONSE_HEADERS: &str = "response_headers";
     pub(super) const RESPONSE_BODY: &str = "response_body";
     pub(super) const RESPONSE_TRUNCATED: &str = "response_truncated";
+    /// What a discard removes. Earlier releases quarantine the event of a row without a request, but would send a blank one.
+    pub(super) const ERASED: [&str; 9] =
+        [METHOD, PATH, HEADERS, BODY, LAST_ERROR, RESPONSE_STATUS, RESPONSE_HEADERS, RESPONSE_BODY, RESPONSE_TRUNCATED];
 }
 
 /// A call that was started and whose effects are not committed yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PendingCall {
-    /// The request, without credentials.
+    /// The request, without credentials. It is empty after a discard.
     pub request: Request,
     /// The response, if it is known.
     pub response: Option<Response>,
     /// The last error that an attempt reported, or `None` if none did, as after a crash.
     pub last_error: Option<String>,
-    /// The idempotency key of every attempt, if the provider honours one.
+    /// The idempotency key of every attempt. Only [`sent_key`](Self::sent_key) says whether the provider got it.
     pub idempotency_key: String,
     /// Scheme, host and port of the provider, or its name if the call is made through a client.
     pub provider: String,
@@ -73,10 +86,20 @@ pub struct PendingCall {
     /// The header of the idempotency key, or `None` if it is not sent.
     pub(super) key_header: Option<String>,
     pub(super) provider_name: Option<String>,
+    pub(super) url_hash: Option<String>,
+    pub(super) operation: Option<String>,
+    pub(super) code: Option<String>,
+    pub(super) discarded: Option<Discarded>,
     pub(super) pk: String,
     pub(super) content_hash: String,
     pub(super) lease: String,
     pub(super) format_1: Option<StoredCall>,
+}
+
+/// What remains of the response of a discarded call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Discarded {
+    pub(super) was_executed: bool,
 }
 
 impl PendingCall {
@@ -136,8 +159,14 @@ impl PendingCall {
     }
 
     /// Returns the update that ends the lease, so that the next delivery can continue at once.
-    pub(super) fn release(&self, table: &str, now: i64, error: Option<&str>) -> Result<Update, BuildError> {
-        let update = UpdateExpression::default().set(names::LEASE_UNTIL, number(now));
+    pub(super) fn release(
+        &self,
+        table: &str,
+        now: i64,
+        error: Option<&str>,
+        response: Option<&Response>,
+    ) -> Result<Update, BuildError> {
+        let update = response.map(set_response).unwrap_or_default().set(names::LEASE_UNTIL, number(now));
         let update = match error {
             Some(error) => update.set(names::LAST_ERROR, string(truncate(error, MAX_ERROR))),
             None => update,
@@ -153,6 +182,44 @@ impl PendingCall {
         update.only_if("#lease = :lease", [(":lease", string(&self.lease))]).build(table, self.key())
     }
 
+    /// Returns the condition of an operator's action: nothing has happened to the call since it was read.
+    fn unchanged(&self) -> (&'static str, [(&'static str, AttributeValue); 2]) {
+        let condition = match self.response {
+            Some(_) => "lease = :lease AND lease_until = :until",
+            None => "lease = :lease AND lease_until = :until AND attribute_not_exists(response_status)",
+        };
+        (condition, [(":lease", string(&self.lease)), (":until", number(self.lease_until))])
+    }
+
+    /// Returns the action that changes the row for an operator. With the new `lease`, a delivery that still works with the
+    /// old one cannot change the row.
+    fn repair(&self, update: UpdateExpression, table: &str, lease: &str) -> Result<TransactWriteItem, BuildError> {
+        let (condition, values) = self.unchanged();
+        let update = update.set(names::LEASE, string(lease)).only_if(condition, values);
+        Ok(TransactWriteItem::builder().update(update.build(table, self.key())?).build())
+    }
+
+    /// Returns the action that deletes the row for an operator.
+    fn forget(&self, table: &str) -> Result<TransactWriteItem, BuildError> {
+        let (condition, values) = self.unchanged();
+        let delete = Delete::builder().table_name(table).set_key(Some(self.key())).condition_expression(condition);
+        let delete =
+            values.into_iter().fold(delete, |delete, (name, value)| delete.expression_attribute_values(name, value));
+        Ok(TransactWriteItem::builder().delete(delete.build()?).build())
+    }
+
+    /// Returns the update that removes the customer's data from the row.
+    fn erase(&self, now: i64) -> UpdateExpression {
+        let update = UpdateExpression::default()
+            .set(names::DISCARDED_AT, number(now))
+            .set(names::EXECUTED, AttributeValue::Bool(self.response.is_some()))
+            // A row of format 1 lacks these three.
+            .set(names::PROVIDER, string(&self.provider))
+            .set(names::IDEMPOTENCY_KEY, string(&self.idempotency_key))
+            .set(names::CONTENT_HASH, string(&self.content_hash));
+        names::ERASED.into_iter().chain(StoredCall::payload()).fold(update, UpdateExpression::remove)
+    }
+
     fn item(&self) -> Item {
         let mut item = self.key();
         let mut set = |name: &str, value| drop(item.insert(name.to_owned(), value));
@@ -166,14 +233,17 @@ impl PendingCall {
         set(names::PATH, string(&self.request.path));
         set(names::HEADERS, headers(&self.request.headers));
         set(names::BODY, bytes(&self.request.body));
-        if let Some(error) = &self.last_error {
-            set(names::LAST_ERROR, string(error));
-        }
-        if let Some(name) = &self.provider_name {
-            set(names::PROVIDER_NAME, string(name));
-        }
-        if let Some(header) = &self.key_header {
-            set(names::KEY_HEADER, string(header));
+        for (name, value) in [
+            (names::LAST_ERROR, &self.last_error),
+            (names::PROVIDER_NAME, &self.provider_name),
+            (names::KEY_HEADER, &self.key_header),
+            (names::URL_HASH, &self.url_hash),
+            (names::OPERATION, &self.operation),
+            (names::CODE, &self.code),
+        ] {
+            if let Some(value) = value {
+                set(name, string(value));
+            }
         }
         for (name, value) in self.response.iter().flat_map(response_attributes) {
             set(name, value);
@@ -197,13 +267,24 @@ impl PendingCall {
         } else {
             None
         };
-        Some(Self {
-            request: Request {
+        let discarded = row
+            .contains_key(names::DISCARDED_AT)
+            .then(|| Discarded { was_executed: row.get(names::EXECUTED) != Some(&AttributeValue::Bool(false)) });
+        let request = match discarded {
+            Some(_) => Request::post(""),
+            None => Request {
                 method: Method::from_bytes(string(names::METHOD)?.as_bytes()).ok()?,
                 path: string(names::PATH)?,
                 headers: headers(names::HEADERS)?,
                 body: bytes(names::BODY)?,
             },
+        };
+        Some(Self {
+            request,
+            discarded,
+            url_hash: string(names::URL_HASH),
+            operation: string(names::OPERATION),
+            code: string(names::CODE),
             response,
             last_error: string(names::LAST_ERROR),
             idempotency_key: string(names::IDEMPOTENCY_KEY)?,
@@ -278,6 +359,14 @@ pub enum PendingCallError {
     /// A delivery continued the call in the meantime.
     #[error("a delivery continued the call in the meantime; read it again")]
     Changed,
+    /// The call has a response, so it cannot be resolved as not executed.
+    #[error("the provider has carried out the call, so it is not sent again")]
+    Executed,
+    /// The request was erased, so the effects of a response cannot be committed.
+    #[error(
+        "the event was discarded and its request erased, so its effects cannot be committed; discard this copy too"
+    )]
+    Discarded,
     /// The row is incomplete.
     #[error("the row of the pending call is incomplete")]
     Unreadable,
@@ -310,7 +399,7 @@ impl PendingCalls {
     pub async fn find(&self, message: &QuarantinedMessage) -> Result<PendingCall, PendingCallError> {
         if let (Some(key), Some(hash)) = (&message.event_key, &message.decoded_hash) {
             let call = self.find_by_key(&message.owner, key).await?;
-            // Only the consumer can run the decoder, and it reports an unknown outcome only for the event's own call.
+            // With the reason `unknown`, the consumer has run its decoder and found the call to be that of the event.
             return if message.reason != Reason::Unknown && is_other_content(&call.content_hash, hash) {
                 Err(PendingCallError::OtherEvent)
             } else {
@@ -336,25 +425,18 @@ impl PendingCalls {
     /// Records whether the call was carried out.
     ///
     /// # Errors
-    /// Returns [`PendingCallError`] if a delivery is sending the request, or continued the call after it was read.
+    /// Returns [`PendingCallError`] if the [state](PendingCall::check_resolution) of the call does not allow this, or if it
+    /// has changed since it was read.
     pub async fn resolve(
         &self,
         call: &PendingCall,
         resolution: Resolution,
         deadline: Deadline,
     ) -> Result<(), PendingCallError> {
-        self.check_lease(call)?;
+        call.check_resolution(&resolution, self.database.now())?;
         let action = match resolution {
-            Resolution::NotExecuted => call.delete(&self.table)?,
-            Resolution::Executed(response) => {
-                // A new lease, so that a delivery that still works with the old one cannot change the row.
-                let lease = self.database.new_id().to_string();
-                let update = set_response(&response).set(names::LEASE, string(lease)).only_if(
-                    "#lease = :lease AND #lease_until = :until",
-                    [(":lease", string(&call.lease)), (":until", number(call.lease_until))],
-                );
-                TransactWriteItem::builder().update(update.build(&self.table, call.key())?).build()
-            }
+            Resolution::NotExecuted => call.forget(&self.table)?,
+            Resolution::Executed(response) => call.repair(set_response(&response), &self.table, &self.new_lease())?,
         };
         match self.database.transact(&[action], deadline).await {
             Err(error) if error.condition_failed(0) => Err(PendingCallError::Changed),
@@ -362,7 +444,8 @@ impl PendingCalls {
         }
     }
 
-    /// Removes a message from quarantine together with its call, whose request has the customer's data.
+    /// Removes a message from quarantine, and erases the request and the response of its call. The row stays, so that a
+    /// copy of the event is quarantined and makes no second call.
     ///
     /// # Errors
     /// Returns [`PendingCallError`] if a delivery is sending the request, or if the message failed again.
@@ -373,14 +456,24 @@ impl PendingCalls {
         entry: &Entry,
         deadline: Deadline,
     ) -> Result<(), PendingCallError> {
-        self.check_lease(call)?;
-        Ok(quarantine.remove_with(entry, Some(call.delete(&self.table)?), deadline).await?)
+        let now = self.database.now();
+        call.check_idle(now)?;
+        let erase = call.discarded.is_none().then(|| call.erase(now.as_millisecond()));
+        let erase = erase.map(|update| call.repair(update, &self.table, &self.new_lease())).transpose()?;
+        // Only this database translates the key of a call in format 1.
+        let quarantine = Quarantine::new(self.database.clone(), Arc::clone(&quarantine.table));
+        match quarantine.remove_with(entry, erase, deadline).await {
+            Err(QuarantineError::Write(WriteError::Cancelled(reasons)))
+                if reasons.last().is_some_and(|reason| reason.code == CancelCode::ConditionalCheckFailed) =>
+            {
+                Err(PendingCallError::Changed)
+            }
+            other => Ok(other?),
+        }
     }
 
-    fn check_lease(&self, call: &PendingCall) -> Result<(), PendingCallError> {
-        let lease_until = call.lease_until;
-        let is_running = lease_until > self.database.now().as_millisecond();
-        if is_running { Err(PendingCallError::InProgress { lease_until }) } else { Ok(()) }
+    fn new_lease(&self) -> String {
+        self.database.new_id().to_string()
     }
 }
 
@@ -432,6 +525,10 @@ mod tests {
             content_hash: "hash".into(),
             lease: "mine".into(),
             format_1: None,
+            url_hash: Some("url".into()),
+            operation: Some("capture".into()),
+            code: Some("1:2".into()),
+            discarded: None,
         }
     }
 

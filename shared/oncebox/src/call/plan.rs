@@ -1,5 +1,6 @@
 //! What the protocol needs to know about a call, whichever client makes it.
 
+use std::any::TypeId;
 use std::future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use reqwest::Url;
 
+use super::operation::Closures;
 use super::pending::PendingCall;
 use super::request::Request;
 use super::response::Response;
@@ -20,6 +22,9 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const MIN_TIMEOUT: Duration = CONNECT_TIMEOUT.saturating_add(Duration::from_secs(1));
 /// Bytes of a response body that can be stored together with the request.
 pub(crate) const MAX_RESPONSE: usize = 128 * 1024;
+/// The statuses of 4xx that do not prove that the provider did nothing: a timeout, a conflict with the first request, a
+/// failure of a later step, a request that came too early, and one that was cancelled.
+pub(crate) const MAY_HAVE_RUN: [u16; 5] = [408, 409, 424, 425, 499];
 
 type Then = Arc<dyn Fn(Response, Reads) -> BoxFuture<'static, Result<Effects, HandlerError>> + Send + Sync>;
 
@@ -31,6 +36,9 @@ pub(crate) struct Plan {
     pub(super) timeout: Duration,
     /// The statuses besides 2xx that are a result.
     pub(crate) accepted: Vec<u16>,
+    /// The name that the handler has given to the operation.
+    pub(crate) operation: Option<String>,
+    pub(super) closures: Closures,
     #[debug(skip)]
     pub(super) then: Then,
 }
@@ -87,7 +95,7 @@ pub(crate) enum CallResult {
     Rejected(String),
     /// The call may have been carried out, but the same request can be sent again.
     Retry(String),
-    /// The call was not carried out.
+    /// This attempt was not carried out.
     NotExecuted(String),
     /// The call may have been carried out, and the request must not be sent again.
     Unknown(String),
@@ -96,7 +104,15 @@ pub(crate) enum CallResult {
 impl Plan {
     pub(crate) fn new(request: Request, idempotency: Idempotency) -> Self {
         let then: Then = Arc::new(|_response, _reads| Box::pin(future::ready(Ok(Effects::new()))));
-        Self { request, idempotency, timeout: Duration::from_secs(10), accepted: Vec::new(), then }
+        Self {
+            request,
+            idempotency,
+            timeout: Duration::from_secs(10),
+            accepted: Vec::new(),
+            operation: None,
+            closures: Closures::default(),
+            then,
+        }
     }
 
     pub(crate) fn set_then<F, Fut>(&mut self, then: F)
@@ -104,6 +120,7 @@ impl Plan {
         F: Fn(Response, Reads) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Effects, HandlerError>> + Send + 'static,
     {
+        self.closures.then = Some(TypeId::of::<F>());
         self.then = Arc::new(move |response, reads| Box::pin(then(response, reads)));
     }
 
@@ -116,29 +133,20 @@ impl Plan {
         response.is_success() || self.accepted.contains(&response.status())
     }
 
+    pub(crate) fn has_key(&self) -> bool {
+        matches!(self.idempotency, Idempotency::Key { .. })
+    }
+
+    /// Returns whether an attempt can be several requests, of which its result describes only the last.
+    pub(super) fn client_can_retry(&self) -> bool {
+        self.has_key() && self.request.is_through_client()
+    }
+
     /// Returns the result of an attempt that may have been carried out.
     pub(crate) fn unknown(&self, problem: String) -> CallResult {
         match self.idempotency {
             Idempotency::Key { .. } | Idempotency::None(OnUnknown::SendAgain) => CallResult::Retry(problem),
             Idempotency::None(OnUnknown::Quarantine) => CallResult::Unknown(problem),
         }
-    }
-}
-
-impl Target {
-    /// Returns whether `pending` was meant for this provider, which can have got a name or another host since then.
-    pub(super) fn owns(&self, pending: &PendingCall) -> bool {
-        let is_same = match (&self.name, &pending.provider_name) {
-            (Some(_), None) | (None, Some(_)) => self.address == pending.provider,
-            (name, stored) => name == stored,
-        };
-        is_same && self.url.is_none() == pending.request.is_through_client()
-    }
-
-    /// Returns the path of a request to `url`, or `None` if the URL is not one of this provider.
-    pub(super) fn path_of(&self, url: &str) -> Option<String> {
-        let url = Url::parse(url).ok()?;
-        let path = url.as_str().strip_prefix(self.url.as_ref()?.as_str().trim_end_matches('/'))?;
-        path.starts_with('/').then(|| path.to_owned())
     }
 }

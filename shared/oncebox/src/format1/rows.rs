@@ -9,6 +9,14 @@ use crate::event::{Envelope, sha256_hex};
 pub(super) const RESPONSE: &str = "response";
 /// Only a pending call of format 1 has it.
 const URL: &str = "url";
+/// The attributes of a pending call that have another name today.
+const RENAMED_IN_CALL: [(&str, &str); 5] = [
+    ("heard", "last_error"),
+    ("reply_status", "response_status"),
+    ("reply_headers", "response_headers"),
+    ("reply_body", "response_body"),
+    ("reply_truncated", "response_truncated"),
+];
 /// Bytes of the longest event key that was sent as the idempotency key.
 const MAX_IDEMPOTENCY_KEY: usize = 255;
 
@@ -24,6 +32,11 @@ impl StoredCall {
     /// Returns `None` for a row of today's format.
     pub(crate) fn read(row: &Item) -> Option<Self> {
         Some(Self { url: row.string(URL)?.into_owned(), body_hash: row.string(BODY_HASH)?.into_owned() })
+    }
+
+    /// Returns the attributes of request and response that only format 1 has.
+    pub(crate) fn payload() -> impl Iterator<Item = &'static str> {
+        RENAMED_IN_CALL.into_iter().map(|(name, _)| name).chain([URL])
     }
 
     pub(crate) fn is_of_other_content(&self, event: &Envelope) -> bool {
@@ -51,16 +64,7 @@ fn upgrade_call(row: &mut Item, url: &str) {
     let (provider, path) = url.split_at(url.match_indices(['/', '?']).nth(2).map_or(url.len(), |(at, _)| at));
     let added = [("idempotency_key", &*idempotency_key), ("provider", provider), ("path", path), (CONTENT_HASH, "")];
     row.extend(added.map(|(name, value)| (name.to_owned(), string(value))));
-    copy(
-        row,
-        [
-            ("heard", "last_error"),
-            ("reply_status", "response_status"),
-            ("reply_headers", "response_headers"),
-            ("reply_body", "response_body"),
-            ("reply_truncated", "response_truncated"),
-        ],
-    );
+    copy(row, RENAMED_IN_CALL);
 }
 
 /// Converts a row of the quarantine table, or returns it unchanged if it has today's format.

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use jiff::fmt::rfc2822;
 
 use super::{Request, Response, TransportError};
-use crate::call::{CallResult, Idempotency, MAX_RESPONSE, OnUnknown, Plan};
+use crate::call::{CallResult, Idempotency, MAX_RESPONSE, MAY_HAVE_RUN, OnUnknown, Plan};
 use crate::effect::error::HandlerError;
 use crate::effect::{Effects, Reads};
 use crate::telemetry::redacted_message;
@@ -56,6 +56,16 @@ impl HttpCall {
     /// Chooses the provider with this [name](super::Provider::named), if the consumer has several.
     pub fn provider(mut self, name: impl Into<String>) -> Self {
         self.provider = Some(name.into());
+        self
+    }
+
+    /// Names the operation, such as `capture`. A pending call is continued only by a call with the same name, so the
+    /// effects of one operation are never committed for another.
+    ///
+    /// Without a name, the method, the path and the closure of [`then`](Self::then) identify the operation. Set one if only
+    /// the body or the query tells operations apart, or if the path can change between deliveries.
+    pub fn operation(mut self, name: impl Into<String>) -> Self {
+        self.plan.operation = Some(name.into());
         self
     }
 
@@ -124,14 +134,13 @@ impl HttpCall {
         };
         let status = response.status();
         let problem = format!("the provider responded with status {status}");
-        let has_key = matches!(self.plan.idempotency, Idempotency::Key { .. });
         match status {
             _ if self.plan.accepts(&response) => CallResult::Accepted(response),
             _ if self.not_executed.contains(&status) => CallResult::NotExecuted(problem),
             // The credentials can be valid later, for example after an expired token was replaced.
             401 | 403 | 407 => CallResult::NotExecuted(problem),
-            408 | 409 | 425 | 429 => self.plan.unknown(problem),
-            422 if has_key => {
+            _ if status == 429 || MAY_HAVE_RUN.contains(&status) => self.plan.unknown(problem),
+            422 if self.plan.has_key() => {
                 CallResult::Rejected(format!("{problem}: the body is invalid, or the key was used for another body"))
             }
             400..500 => CallResult::Rejected(problem),
@@ -187,6 +196,8 @@ mod tests {
             (422, "rejected", "rejected", "rejected"),
             (408, "retry", "unknown", "retry"),
             (409, "retry", "unknown", "retry"),
+            (424, "retry", "unknown", "retry"),
+            (499, "retry", "unknown", "retry"),
             (425, "retry", "unknown", "retry"),
             (429, "retry", "not executed", "not executed"),
             (500, "retry", "unknown", "retry"),

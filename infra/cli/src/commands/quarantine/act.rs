@@ -8,7 +8,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
-use oncebox::operations::{Entry, Quarantine, QuarantineError};
+use oncebox::operations::{Advice, Entry, PendingCall, Quarantine, QuarantineError};
 use oncebox::quarantine::{QuarantinedMessage, Reason};
 use oncebox::telemetry::redacted_message;
 use oncebox::time::Deadline;
@@ -248,7 +248,7 @@ async fn carry_out_alone(
     let deadline = Deadline::after(aws.database.now(), TIMEOUT);
     let result = async {
         let mut call = pending_call(aws, system, &entry.message).await?;
-        // Copies share their call. Without it, a redrive of the other copy would call the provider again.
+        // Copies share their call, and the other copy needs its request.
         if verb == Verb::Discard
             && call.is_some()
             && let Some(key) = case.pk.strip_prefix(&format!("{}#", case.owner))
@@ -257,6 +257,8 @@ async fn carry_out_alone(
             call = None;
         }
         let record = async |entry: &Entry| audit::record_repair(aws, &case.table, entry, user, verb.name()).await;
+        let reason = entry.message.reason;
+        let needs = |call: &PendingCall, advice| call.advice(reason, aws.database.now()) == advice;
         match (verb, call) {
             (Verb::Discard, Some((calls, call))) => {
                 record(&entry).await?;
@@ -268,12 +270,12 @@ async fn carry_out_alone(
                 quarantine.remove(&entry, deadline).await?;
                 Ok(Outcome::Done)
             }
-            (_, Some((_, call))) if entry.message.reason == Reason::Unknown && call.response.is_none() => {
-                Err(Failure::Failed(
-                    "the HTTP call may have been carried out; ask the provider, then use: oncebox quarantine resolve"
-                        .into(),
-                ))
-            }
+            (_, Some((_, call))) if needs(&call, Advice::AskProvider) => Err(Failure::Failed(
+                "the call may have been carried out; ask the provider, then use: oncebox quarantine resolve".into(),
+            )),
+            (_, Some((_, call))) if needs(&call, Advice::Discard) => Err(Failure::Failed(
+                "the event was discarded after its call was started, so this copy can only be discarded too".into(),
+            )),
             (Verb::Redrive | Verb::Reroute, _) => {
                 if verb == Verb::Reroute {
                     reroute(&owners(system, &entry)?, &mut entry.message);

@@ -7,17 +7,19 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use oncebox::event::MessageAttribute;
 use oncebox::operations::Quarantine;
+use oncebox::quarantine::QuarantinedMessage;
 use oncebox::time::Deadline;
 use serde::de::IgnoredAny;
 
 use super::done::Done;
-use super::message::{TIMEOUT, not_in_quarantine};
+use super::message::{TIMEOUT, not_in_quarantine, pending_call};
 use super::origin::owners;
 use crate::commands::operator::{Operator, Writing};
 use crate::deployment::aws::Aws;
 use crate::deployment::system::System;
 use crate::deployment::{audit, cases};
 use crate::failure::Failure;
+use crate::shell::command;
 use crate::wording::count;
 
 #[derive(Debug, Clone, Args)]
@@ -85,6 +87,9 @@ pub(crate) async fn edit(
     if is_same_body && message.attributes == entry.message.attributes {
         return Err(Failure::Usage("the body is the same as before, so nothing was done".into()));
     }
+    if !is_same_body {
+        check_call(aws, system, operator, &entry.message, &message.body, summary.has_several_events()).await?;
+    }
     let question = if is_same_body {
         "Change the attributes of the message in quarantine?".to_owned()
     } else {
@@ -102,6 +107,29 @@ pub(crate) async fn edit(
     let deadline = Deadline::after(aws.database.now(), TIMEOUT);
     quarantine.replace(&entry, &message, deadline).await?;
     Ok(Done { done: 1, ..done })
+}
+
+/// Refuses a body that would lose the event's call: another id would call again, and other data could not continue.
+async fn check_call(
+    aws: &Aws,
+    system: &System,
+    operator: &dyn Operator,
+    message: &QuarantinedMessage,
+    body: &str,
+    has_several_events: bool,
+) -> Result<(), Failure> {
+    let Some((calls, call)) = pending_call(aws, system, message).await? else { return Ok(()) };
+    let edited = calls.find(&QuarantinedMessage::new(&message.owner, message.reason, "", body)).await;
+    if edited.is_ok_and(|found| found.idempotency_key == call.idempotency_key) {
+        return Ok(());
+    }
+    let problem = format!("{} may have carried out the call of the event that failed", call.provider);
+    if has_several_events {
+        operator.tell(&format!("warning: {problem}; keep or remove that event, because another id would call again"));
+        return Ok(());
+    }
+    let trace = command("trace", message.event_key.as_ref().unwrap_or(&message.message_id), &system.scope);
+    Err(Failure::Usage(format!("{problem}, so its id and data cannot be edited; see what to do with: {trace}")))
 }
 
 /// Returns line and column of the mistake in a body that seems meant as JSON. A decoder can also accept other text.

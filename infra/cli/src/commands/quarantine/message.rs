@@ -27,7 +27,7 @@ pub(super) fn not_in_quarantine(system: &System, event: &str) -> Failure {
     Failure::Usage(format!("{event} is not in quarantine; see what happened to it with: {trace}"))
 }
 
-/// Returns the HTTP call that the consumer has started for a message and not finished, if there is one.
+/// Returns the call that the consumer has started for a message and not finished, if there is one.
 pub(super) async fn pending_call(
     aws: &Aws,
     system: &System,

@@ -89,6 +89,7 @@ pub(crate) async fn resolve(
         let question = format!("{} did not carry out the call, and {owner} may send it?", call.provider);
         (question, Resolution::NotExecuted)
     };
+    call.check_resolution(&resolution, aws.database.now()).map_err(|error| Failure::Failed(error.to_string()))?;
     let selected = entries.len();
     let mut done = Done { action: "resolve", selected, is_dry_run: arguments.writing.dry_run, ..Done::default() };
     if !arguments.writing.proceed(operator, &question)? {

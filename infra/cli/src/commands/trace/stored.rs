@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oncebox::operations::{PendingCallError, PendingCalls, Quarantine, Summary};
+use oncebox::operations::{Advice, CallState, PendingCall, PendingCallError, PendingCalls, Quarantine, Summary};
 use oncebox::quarantine::Reason;
 
 use super::story::{Step, What};
@@ -12,6 +12,7 @@ use crate::deployment::occupied::{self, Partitions};
 use crate::deployment::system::{Function, System};
 use crate::failure::Failure;
 use crate::shell::{command, quoted};
+use crate::wording::time;
 
 /// How long after its record an edit can be stored.
 const EDIT_MILLIS: i64 = 60_000;
@@ -139,24 +140,47 @@ impl Tables<'_> {
             Err(PendingCallError::NotFound) => return Ok(()),
             call => call.map_err(Failure::of(format!("read the pending calls in {table}")))?,
         };
+        let now = self.aws.database.now();
         let detail = match (&call.response, &call.last_error) {
+            _ if call.state(now) == CallState::Discarded => format!("{}: erased by a discard", call.provider),
             (Some(response), _) => format!("{} responded with status {}", call.provider, response.status()),
             (None, Some(error)) => format!("{}: {error}", call.provider),
             (None, None) => format!("{}: the response is unknown", call.provider),
         };
         stored.steps.push(Step::new(Some(call.started_at), who, What::Call, detail));
-        let is_unknown =
-            |step: &&mut Step| step.what == What::Quarantined && step.detail.starts_with(Reason::Unknown.as_str());
-        for step in stored.steps.iter_mut().filter(is_unknown).filter(|_| call.response.is_none()) {
-            let [provider, key] = [&call.provider, &call.idempotency_key].map(|text| quoted(text));
-            step.needs_resolution = true;
-            step.next = vec![
-                format!("ask {provider} whether it carried out the call with the idempotency key {key}, then:"),
-                self.command("resolve", " --executed --status 200") + "   # it did, and responded with this status",
-                self.command("resolve", " --not-executed") + "   # it did not, so send it",
-            ];
+        for step in stored.steps.iter_mut().filter(|step| step.what == What::Quarantined) {
+            let Some(&reason) = Reason::ALL.iter().find(|reason| step.detail.starts_with(reason.as_str())) else {
+                continue;
+            };
+            let advice = call.advice(reason, now);
+            step.needs_resolution = advice == Advice::AskProvider;
+            if let Some(next) = self.advise(&call, advice) {
+                step.next = next;
+            }
         }
         Ok(())
+    }
+
+    /// Returns how to follow the advice about a call, or `None` if the message is repaired like any other.
+    fn advise(&self, call: &PendingCall, advice: Advice) -> Option<Vec<String>> {
+        let [redrive, discard] = ["redrive", "discard"].map(|action| self.command(action, ""));
+        Some(match advice {
+            Advice::Wait => {
+                vec![format!("a delivery can be sending the request until {}; look again then", time(call.lease_until))]
+            }
+            Advice::AskProvider => vec![
+                question(call),
+                self.command("resolve", " --executed --status 200") + "   # it did, and responded with this status",
+                self.command("resolve", " --not-executed") + "   # it did not, so send it",
+            ],
+            Advice::RedriveOrDiscard => vec![
+                "the call was carried out, but its effects are missing:".into(),
+                redrive + "   # after you have fixed the cause of the error",
+                discard + "   # or after you have corrected the data yourself",
+            ],
+            Advice::Discard => vec!["this is a copy of an event that was discarded, so remove it too:".into(), discard],
+            _ => return None,
+        })
     }
 
     /// Returns how to repair a message in quarantine. Each command is a line of its own, which is easy to copy.
@@ -185,6 +209,19 @@ impl Tables<'_> {
     fn command(&self, action: &str, more: &str) -> String {
         let options = format!(" --consumer {}{more}{}", quoted(self.function.owner()), self.system.scope);
         command(&format!("quarantine {action}"), self.target, &options)
+    }
+}
+
+/// Returns what to ask the provider, in terms of what it has received.
+fn question(call: &PendingCall) -> String {
+    let call_of =
+        format!("ask {} whether it carried out the call of {}", quoted(&call.provider), time(call.started_at));
+    match call.sent_key() {
+        Some(key) => format!(
+            "{call_of} UTC with the idempotency key {}; keys expire, so search by the event's data too, then:",
+            quoted(key)
+        ),
+        None => format!("{call_of} UTC; search by the event's data, such as its order or recipient, then:"),
     }
 }
 
