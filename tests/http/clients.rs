@@ -72,6 +72,10 @@ fn the_sdk_does_not_retry_a_call_whose_outcome_is_unknown() {
         ProviderResult::ResponseLost,
         ProviderResult::Hangs,
         error(500, "InternalFailure"),
+        error(500, "KMSInternalException"),
+        error(424, "ModelError"),
+        error(400, "RequestTimeout"),
+        error(400, "TransactionInProgressException"),
         Response::new(200, "{").into(),
     ] {
         let (scenario, service) = given_sdk(first);
@@ -90,6 +94,12 @@ fn a_call_that_the_service_did_not_accept_is_retried() {
         error(400, "ThrottlingException"),
         error(400, "AccessDeniedException"),
         error(429, "Busy"),
+        error(503, "SlowDown"),
+        error(400, "KmsDisabled"),
+        error(400, "KMS.DisabledException"),
+        error(502, "KMSDisabledException"),
+        error(400, "PriorRequestNotComplete"),
+        error(400, "QueueDoesNotExist"),
     ] {
         let (scenario, service) = given_sdk(first);
         scenario.when(&paid()).then_transient("").retried().then_applied();

@@ -6,15 +6,16 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
+use aws_config::timeout::TimeoutConfig;
 use futures::future::join_all;
-use oncebox::consumer::RecordResult;
+use oncebox::consumer::{RecordResult, Verdict};
 use oncebox::http::HttpTransport;
-use oncebox_testing::{MemoryStore, PausedClock, database};
+use oncebox_testing::{MemoryStore, PausedClock, ScriptedTransport, aws_config, database};
 use oncebox_tests::{Behaviour, ProviderServer};
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
-use crate::consumer::{Guarantee, SECRET, batch, check_receipt, consumer, provider};
+use crate::consumer::{Guarantee, SECRET, batch, check_receipt, consumer, provider, sdk_consumer};
 
 async fn deliver(guarantee: Guarantee, url: &str) -> (RecordResult, MemoryStore) {
     let memory = MemoryStore::new().table("receipts", ["account"]);
@@ -113,6 +114,42 @@ async fn only_the_needed_part_of_a_long_response_is_read() {
         let (result, memory) = deliver(Guarantee::AtMostOnce, &url).await;
         assert!(!result.is_retried(), "{result:?}");
         check_receipt(&memory.items("receipts")[0], 200);
+    }
+}
+
+/// Starts an SQS whose connections are dead after their first response, like those of a function that was frozen.
+fn sqs_with_dying_connections() -> String {
+    let (listener, url) = listen();
+    let serve = |mut connection: TcpStream| {
+        let mut request = Vec::new();
+        while !request.ends_with(b"}") {
+            let mut byte = [0];
+            connection.read_exact(&mut byte).unwrap();
+            request.extend(byte);
+        }
+        connection.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}").unwrap();
+        drop(connection.read(&mut [0]));
+    };
+    thread::spawn(move || {
+        listener.incoming().for_each(|connection| drop(thread::spawn(move || serve(connection.unwrap()))))
+    });
+    url
+}
+
+#[tokio::test]
+async fn a_call_through_an_sdk_never_takes_an_idle_connection() {
+    let config = aws_config(ScriptedTransport::default()).into_builder().endpoint_url(sqs_with_dying_connections());
+    let timeouts = TimeoutConfig::builder().connect_timeout(Duration::from_secs(2)).build();
+    let config =
+        config.http_client(aws_smithy_http_client::Builder::new().build_http()).timeout_config(timeouts).build();
+    aws_sdk_sqs::Client::new(&config).send_message().queue_url("other").message_body("x").send().await.unwrap();
+    for _ in 0..3 {
+        // The connection returns to its pool in a task of its own.
+        tokio::task::yield_now().await;
+        let consumer = sdk_consumer(database(MemoryStore::new().table("receipts", ["account"])), config.clone());
+        let deadline = PausedClock::start().deadline_in(30_000);
+        let result = consumer.build().unwrap().process(&batch(1), deadline).await.unwrap().remove(0);
+        assert_eq!(result.verdict, Verdict::Applied);
     }
 }
 

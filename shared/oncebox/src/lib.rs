@@ -29,6 +29,8 @@
 
 #[cfg(feature = "aws")]
 pub mod aws;
+#[cfg(any(feature = "http", feature = "relay"))]
+mod aws_codes;
 #[cfg(feature = "http")]
 pub mod call;
 pub mod config;

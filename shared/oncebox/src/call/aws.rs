@@ -12,28 +12,17 @@ use hyper_util::client::legacy::Error as HttpError;
 use serde::Serialize;
 
 use super::client::{CallError, ClientCall};
-use super::plan::{CONNECT_TIMEOUT, OnUnknown};
+use super::connection::without_reuse;
+use super::plan::{CONNECT_TIMEOUT, MAY_HAVE_RUN, OnUnknown};
+use crate::aws_codes::Code;
 use crate::telemetry::redacted_message;
-
-/// Parts of the codes with which services refuse a valid request. Many send them with status 400.
-const TEMPORARY_CODES: [&str; 9] = [
-    "Throttl",
-    "TooManyRequests",
-    "LimitExceeded",
-    "ThroughputExceeded",
-    "AccessDenied",
-    "ExpiredToken",
-    "UnrecognizedClient",
-    "InvalidSignature",
-    "SendingPaused",
-];
 
 /// The error of [`ClientCall::aws`], into which `?` converts the errors of every AWS SDK.
 ///
 /// | Error | Outcome |
 /// |---|---|
-/// | no connection, throttling, missing permissions, missing or expired credentials | [not executed](CallError::not_executed) |
-/// | a request that cannot be built, or any other 4xx except 408, 409 and 425 | [rejected](CallError::rejected) |
+/// | no connection, throttling, missing permissions or resources, missing or expired credentials, an unusable KMS key | [not executed](CallError::not_executed) |
+/// | a request that cannot be built, or any other 4xx except 408, 409, 424, 425, 499 and `RequestTimeout` | [rejected](CallError::rejected) |
 /// | anything else | [unknown](CallError::unknown) |
 #[derive(Debug)]
 pub struct AwsCallError(CallError);
@@ -41,7 +30,8 @@ pub struct AwsCallError(CallError);
 impl ClientCall {
     /// Calls an AWS operation that is [not idempotent](Self::not_idempotent), such as `SendEmail` of SES.
     ///
-    /// `call` gets a copy of `config` without retries. It must create its client from that copy, and send one request.
+    /// `call` gets a copy of `config` without retries and without idle connections. It must create its client from that
+    /// copy, and send one request.
     pub fn aws<F, Fut, O>(provider: impl Into<String>, config: &SdkConfig, on_unknown: OnUnknown, call: F) -> Self
     where
         F: FnOnce(SdkConfig) -> Fut + Send + 'static,
@@ -50,7 +40,10 @@ impl ClientCall {
     {
         // A shorter timeout than that of the call would make its outcome unknown without need.
         let timeouts = TimeoutConfig::disabled().into_builder().connect_timeout(CONNECT_TIMEOUT).build();
-        let config = config.to_builder().retry_config(RetryConfig::disabled()).timeout_config(timeouts).build();
+        let mut builder = config.to_builder().retry_config(RetryConfig::disabled()).timeout_config(timeouts);
+        // Without a shared HTTP client, each SDK client has a new pool.
+        builder.set_http_client(config.http_client().map(without_reuse));
+        let config = builder.build();
         Self::not_idempotent(provider, on_unknown, || async move { call(config).await.map_err(|error| error.0) })
     }
 }
@@ -62,13 +55,14 @@ impl<E: ProvideErrorMetadata + Error + 'static> From<SdkError<E>> for AwsCallErr
                 // The service's message can quote the request, such as the address of a mail.
                 let (status, code) = (service.raw().status().as_u16(), service.err().code().unwrap_or("no code"));
                 let problem = format!("the provider responded with status {status} ({code})");
-                match status {
-                    401 | 403 | 429 => CallError::not_executed(problem),
-                    408 | 409 | 425 => CallError::unknown(problem),
-                    400..500 if TEMPORARY_CODES.iter().any(|part| code.contains(part)) => {
-                        CallError::not_executed(problem)
-                    }
-                    400..500 => CallError::rejected(problem),
+                match (status, Code::of(code)) {
+                    (_, Code::Unfinished) => CallError::unknown(problem),
+                    _ if MAY_HAVE_RUN.contains(&status) => CallError::unknown(problem),
+                    // S3 throttles with 503, and Lambda reports a disabled key with 502.
+                    (401 | 403 | 407 | 429, _)
+                    | (400..500 | 502 | 503, Code::Unavailable)
+                    | (400..500, Code::Misconfigured) => CallError::not_executed(problem),
+                    (400..500, Code::Other) => CallError::rejected(problem),
                     _ => CallError::unknown(problem),
                 }
             }

@@ -16,6 +16,7 @@
 
 mod aws;
 mod client;
+mod connection;
 mod execute;
 mod operation;
 pub(crate) mod pending;

@@ -10,6 +10,7 @@ use aws_sdk_sqs::types::{MessageAttributeValue as SqsAttribute, SendMessageBatch
 use futures::future::BoxFuture;
 
 use super::{OutboundMessage, PublishError, Publisher};
+use crate::aws_codes::Code;
 use crate::event::Envelope;
 use crate::event::extensions::MAX_ATTRIBUTES;
 use crate::outbox::{Destination, Service};
@@ -304,18 +305,7 @@ fn is_invalid(code: &str) -> bool {
 /// SNS and SQS mark throttling, missing permissions and disabled keys as the sender's fault too. An operator can repair
 /// these, so they must not send an event to quarantine.
 fn entry_error(code: &str, sender_fault: bool) -> PublishError {
-    const REPAIRABLE: [&str; 9] = [
-        "Throttl",
-        "KMS",
-        "AccessDenied",
-        "AuthorizationError",
-        "NotFound",
-        "NonExistent",
-        "NotExist",
-        "Expired",
-        "Token",
-    ];
-    if sender_fault && !REPAIRABLE.iter().any(|part| code.contains(part)) {
+    if sender_fault && Code::of(code) == Code::Other {
         PublishError::Rejected(code.to_owned())
     } else {
         PublishError::Retryable(code.to_owned())
