@@ -1,52 +1,53 @@
 //! Tests for code that uses oncebox, without AWS and without waiting.
 //!
-//! A test says what exists, delivers messages, and checks the results. The real consumer runs on an in-memory DynamoDB:
+//! A test wires your own functions on an in-memory DynamoDB. [`System`] runs several together, with every message twice, in
+//! many orders, and with a crash at every request. [`Scenario`] runs one function, with the deliveries and faults that you choose.
 //!
 //! ```
-//! # use std::borrow::Cow;
-//! use aws_sdk_dynamodb::types::Update;
-//! use oncebox::consumer::{Consumer, HandlerError};
-//! use oncebox::effect::{Effects, OnConditionFailed};
-//! use oncebox::event::{Event, Message};
-//! use oncebox::quarantine::Reason;
-//! use oncebox_testing::{Fault, Given, item, number, text};
+//! use oncebox::prelude::*;
+//! use oncebox_testing::{Fault, Given};
+//! use serde_json::json;
 //!
-//! # #[derive(serde::Serialize, serde::Deserialize)] struct Paid { account: String, cents: u64 }
-//! # impl Event for Paid {
-//! #     const TYPE: &'static str = "Paid";
-//! #     const AGGREGATE_TYPE: &'static str = "Account";
-//! #     fn aggregate_id(&self) -> Cow<'_, str> { Cow::Borrowed(&self.account) }
-//! # }
-//! async fn credit(event: Message<Paid>) -> Result<Effects, HandlerError> {
-//!     let update = Update::builder()
-//!         .table_name("accounts")
-//!         .key("id", text(&event.account))
-//!         .update_expression("ADD cents :cents")
-//!         .condition_expression("attribute_exists(id)")
-//!         .expression_attribute_values(":cents", number(event.cents))
-//!         .build()?;
-//!     Ok(Effects::new().update_or(update, OnConditionFailed::Permanent("no such account".into())))
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct Paid {
+//!     account: String,
+//!     cents: u64,
+//! }
+//! oncebox::event!(Paid = "Paid", aggregate "Account", id account);
+//!
+//! async fn credit(event: Message<Paid>, accounts: Table) -> Result<Effects, HandlerError> {
+//!     Ok(Effects::new().apply(accounts.item(&event.account).add("cents", event.cents)))
 //! }
 //!
-//! // In your crate, this is the body of a #[test] function.
-//! Given::new()
-//!     .table("accounts", ["id"])
-//!     .item("accounts", item([("id", text("a-1")), ("cents", number(100))]))
-//!     .consumer(|kit| Consumer::new("booking", kit.database()).inbox("inbox").quarantine("quarantine").on(credit).build())
+//! // Your `main` passes this function to `oncebox::run`.
+//! fn booking(env: &Env) -> impl Function {
+//!     env.consumer("booking", env.table("ACCOUNTS_TABLE", ["id"])).on(credit)
+//! }
+//!
+//! // In your crate, the rest is the body of a #[test] function.
+//! let given = || Given::new().table("accounts", ["id"]).put("accounts", json!({ "id": "a-1", "cents": 100 }));
+//! let paid = Paid { account: "a-1".into(), cents: 20 };
+//!
+//! given().system().function(booking, ["Paid"]).crash_at_every_request().run(|bank| {
+//!     bank.publish(&paid);
+//!     bank.settle();
+//!     assert_eq!(bank.item("accounts", "a-1")["cents"], 120);
+//! });
+//!
+//! given()
+//!     .function(booking)
 //!     .with_fault(Fault::ResponseLost)
-//!     .when(&Paid { account: "a-1".into(), cents: 20 })
+//!     .when(&paid)
 //!     .then_applied()
 //!     .redelivered()
 //!     .then_duplicate()
-//!     .then_item("accounts", ["a-1"], |account| assert_eq!(account["cents"], number(120)))
-//!     .when(&Paid { account: "unknown".into(), cents: 20 })
-//!     .then_quarantined(Reason::Permanent, "no such account");
+//!     .then_has("accounts", "a-1", json!({ "cents": 120 }));
 //! ```
 //!
 //! [`examples`] has a consumer of each kind.
 //!
 //! # Parts
-//! [`Given`] and [`Scenario`] are built from fakes, which other tests can use directly:
+//! These are built from fakes, which other tests can use directly:
 //!
 //! | Fake | Replaces |
 //! |---|---|
@@ -61,6 +62,7 @@
 #![allow(clippy::panic, clippy::expect_used, reason = "the checks of a test panic")]
 
 pub mod examples;
+mod invocation;
 mod items;
 mod kit;
 mod memory;
@@ -69,6 +71,7 @@ mod queue;
 mod scripted;
 mod sdk;
 mod sqs;
+mod system;
 mod time;
 mod transport;
 
@@ -80,5 +83,6 @@ pub use queue::MemoryQueue;
 pub use scripted::{Call, Fault, Operation, ScriptedStore};
 pub use sdk::aws_config;
 pub use sqs::SqsBatch;
+pub use system::{Run, Subscription, System};
 pub use time::{CountedIds, PausedClock, database};
 pub use transport::{ProviderResult, ScriptedTransport};

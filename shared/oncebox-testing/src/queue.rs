@@ -4,6 +4,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures::future::BoxFuture;
 use oncebox::consumer::Queue;
 
+use crate::invocation;
+
 /// A [`Queue`] that remembers the requests of a consumer. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryQueue(Arc<Mutex<State>>);
@@ -27,6 +29,12 @@ impl MemoryQueue {
         self.lock().deleted.clone()
     }
 
+    /// Returns the delays and the deleted messages, and forgets them.
+    pub(crate) fn take(&self) -> (Vec<(String, u32)>, Vec<String>) {
+        let State { delays, deleted } = std::mem::take(&mut *self.lock());
+        (delays, deleted)
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -39,7 +47,9 @@ impl Queue for MemoryQueue {
         entries: &'a [(String, u32)],
     ) -> BoxFuture<'a, Result<(), Box<dyn Error + Send + Sync>>> {
         Box::pin(async move {
-            self.lock().delays.extend_from_slice(entries);
+            let delay = async { self.lock().delays.extend_from_slice(entries) };
+            let seconds = || entries.iter().map(|(_, seconds)| format!("{seconds} s")).collect::<Vec<_>>().join(", ");
+            invocation::request(|| format!("delay messages by {}", seconds()), delay, |()| "ok".to_owned()).await;
             Ok(())
         })
     }
@@ -50,7 +60,8 @@ impl Queue for MemoryQueue {
         receipt_handles: &'a [String],
     ) -> BoxFuture<'a, Result<(), Box<dyn Error + Send + Sync>>> {
         Box::pin(async move {
-            self.lock().deleted.extend_from_slice(receipt_handles);
+            let delete = async { self.lock().deleted.extend_from_slice(receipt_handles) };
+            invocation::request(|| "delete messages".to_owned(), delete, |()| "ok".to_owned()).await;
             Ok(())
         })
     }

@@ -8,6 +8,8 @@ use futures::FutureExt;
 use futures::future::{self, BoxFuture};
 use oncebox::dynamodb::{CancelCode, CancelReason, Item, Page, Query, Store, StoreError, WriteError};
 
+use crate::invocation;
+
 /// A store that forwards each call to another store, unless the test has scripted a [`Fault`] for it. Clones share
 /// their script.
 ///
@@ -237,16 +239,22 @@ impl ScriptedStore {
         (index, fault): (usize, Fault),
         send: BoxFuture<'_, Result<T, E>>,
     ) -> Result<T, E> {
-        let result = match fault {
-            Fault::Pass => Some(send.await),
-            Fault::ResponseLost => send.await.err().map(Err),
-            _ => None,
+        let send = async {
+            let result = match fault {
+                Fault::Pass => Some(send.await),
+                Fault::ResponseLost => send.await.err().map(Err),
+                _ => None,
+            };
+            result.unwrap_or_else(|| self.with_call(index, |call| Err(E::new(fault, call.operation, &call.table))))
         };
-        let mut script = self.lock();
-        let Some(call) = script.calls.get_mut(index) else { panic!("the call was not logged") };
-        let result = result.unwrap_or_else(|| Err(E::new(fault, call.operation, &call.table)));
-        call.result = Some(result.as_ref().map_or_else(E::describe, |_| "ok".to_owned()));
+        let describe = |result: &Result<T, E>| result.as_ref().map_or_else(E::describe, |_| "ok".to_owned());
+        let result = invocation::request(|| self.with_call(index, |call| call.request()), send, describe).await;
+        self.with_call(index, |call| call.result = Some(describe(&result)));
         result
+    }
+
+    fn with_call<T>(&self, index: usize, work: impl FnOnce(&mut Call) -> T) -> T {
+        work(self.lock().calls.get_mut(index).expect("the call was not logged"))
     }
 
     fn run<'a, T: Send + 'a, E: CallError + Send + 'a>(
@@ -282,6 +290,23 @@ impl Call {
     fn new(operation: Operation, table: &str) -> Self {
         Self { operation, table: table.to_owned(), actions: Vec::new(), token: None, result: None }
     }
+
+    /// Describes the request in the report of a failed test.
+    pub(crate) fn request(&self) -> String {
+        match self.operation {
+            Operation::Transact => self.actions.iter().map(action).collect::<Vec<_>>().join(", "),
+            operation => format!("{operation:?} {}", self.table),
+        }
+    }
+}
+
+fn action(action: &TransactWriteItem) -> String {
+    let put = action.put.as_ref().map(|put| ("Put", &put.table_name));
+    let update = action.update.as_ref().map(|update| ("Update", &update.table_name));
+    let delete = action.delete.as_ref().map(|delete| ("Delete", &delete.table_name));
+    let check = action.condition_check.as_ref().map(|check| ("ConditionCheck", &check.table_name));
+    let (name, table) = put.or(update).or(delete).or(check).unzip();
+    format!("{} {}", name.unwrap_or_default(), table.map_or("", String::as_str))
 }
 
 impl Store for ScriptedStore {

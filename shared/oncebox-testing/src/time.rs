@@ -1,5 +1,5 @@
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -51,14 +51,14 @@ pub fn database(store: impl Store) -> Database {
 pub struct PausedClock {
     started: Instant,
     /// The runtime whose time this is, stored so that the clock can also be read outside of it.
-    runtime: Option<Handle>,
+    runtime: Arc<Mutex<Option<Handle>>>,
 }
 
 impl PausedClock {
     /// Starts a clock in the current runtime.
     #[must_use]
     pub fn start() -> Self {
-        Self { started: Instant::now(), runtime: Handle::try_current().ok() }
+        Self { started: Instant::now(), runtime: Arc::new(Mutex::new(Handle::try_current().ok())) }
     }
 
     /// Returns the deadline `millis` from now.
@@ -66,11 +66,17 @@ impl PausedClock {
     pub fn deadline_in(&self, millis: u64) -> Deadline {
         Deadline::after(self.now(), Duration::from_millis(millis))
     }
+
+    /// Makes this clock and its clones forget a runtime that has ended.
+    pub(crate) fn leave_runtime(&self) {
+        self.runtime.lock().unwrap_or_else(PoisonError::into_inner).take();
+    }
 }
 
 impl Clock for PausedClock {
     fn now(&self) -> Timestamp {
-        let _inside = self.runtime.as_ref().map(Handle::enter);
+        let runtime = self.runtime.lock().unwrap_or_else(PoisonError::into_inner);
+        let _inside = runtime.as_ref().map(Handle::enter);
         START.checked_add(self.started.elapsed()).unwrap_or(Timestamp::MAX)
     }
 }

@@ -1,9 +1,12 @@
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::{self, BoxFuture};
 use oncebox::http::{Response, Transport, TransportError};
+
+use crate::invocation;
 
 /// An HTTP provider with scripted responses, which its clones share. After the script, it responds with status 200 and
 /// an empty body.
@@ -29,6 +32,16 @@ pub struct ScriptedTransport(Arc<Mutex<Script>>);
 struct Script {
     results: VecDeque<ProviderResult>,
     requests: Vec<reqwest::Request>,
+    after_script: Option<Responder>,
+}
+
+#[derive(Clone)]
+struct Responder(Arc<dyn Fn(&reqwest::Request) -> ProviderResult + Send + Sync>);
+
+impl fmt::Debug for Responder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Responder")
+    }
 }
 
 /// The result of a request to a [`ScriptedTransport`].
@@ -47,6 +60,18 @@ pub enum ProviderResult {
     Hangs,
 }
 
+impl ProviderResult {
+    fn describe(&self) -> String {
+        match self {
+            Self::Response(response) => format!("status {}", response.status()),
+            Self::Delayed(delay, response) => format!("status {} after {delay:?}", response.status()),
+            Self::NotSent => "no connection".to_owned(),
+            Self::ResponseLost => "the response is lost".to_owned(),
+            Self::Hangs => "no response".to_owned(),
+        }
+    }
+}
+
 impl From<Response> for ProviderResult {
     fn from(response: Response) -> Self {
         Self::Response(response)
@@ -57,6 +82,15 @@ impl ScriptedTransport {
     /// Adds the result of the next request that has none yet.
     pub fn on_send(&self, result: impl Into<ProviderResult>) -> &Self {
         self.lock().results.push_back(result.into());
+        self
+    }
+
+    /// Computes the result of every request after the script. Use it where the order of the requests varies.
+    pub fn always<R: Into<ProviderResult>>(
+        &self,
+        respond: impl Fn(&reqwest::Request) -> R + Send + Sync + 'static,
+    ) -> &Self {
+        self.lock().after_script = Some(Responder(Arc::new(move |request| respond(request).into())));
         self
     }
 
@@ -72,6 +106,17 @@ impl ScriptedTransport {
         self.lock().results.len()
     }
 
+    fn receive(&self, request: reqwest::Request) -> ProviderResult {
+        let (scripted, responder) = {
+            let mut script = self.lock();
+            (script.results.pop_front(), script.after_script.clone())
+        };
+        // Without the lock, so that the test's function can look at earlier requests.
+        let result = scripted.or_else(|| responder.map(|Responder(respond)| respond(&request)));
+        self.lock().requests.push(request);
+        result.unwrap_or_else(|| Response::new(200, "").into())
+    }
+
     fn lock(&self) -> MutexGuard<'_, Script> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -80,21 +125,55 @@ impl ScriptedTransport {
 impl Transport for ScriptedTransport {
     fn send(&self, request: reqwest::Request, _max_body: usize) -> BoxFuture<'_, Result<Response, TransportError>> {
         Box::pin(async move {
-            let result = {
-                let mut script = self.lock();
-                script.requests.push(request);
-                script.results.pop_front()
-            };
-            match result {
-                None => Ok(Response::new(200, "")),
-                Some(ProviderResult::Response(response)) => Ok(response),
-                Some(ProviderResult::Delayed(delay, response)) => {
+            let described = format!("{} {}", request.method(), request.url());
+            let received = async { self.receive(request) };
+            match invocation::request(|| described, received, ProviderResult::describe).await {
+                ProviderResult::Response(response) => Ok(response),
+                ProviderResult::Delayed(delay, response) => {
                     tokio::time::sleep(delay).await;
                     Ok(response)
                 }
-                Some(ProviderResult::NotSent) => Err(TransportError::NotSent("scripted by the test".into())),
-                Some(ProviderResult::ResponseLost) => Err(TransportError::ResponseLost("scripted by the test".into())),
-                Some(ProviderResult::Hangs) => future::pending().await,
+                ProviderResult::NotSent => Err(TransportError::NotSent("scripted by the test".into())),
+                ProviderResult::ResponseLost => Err(TransportError::ResponseLost("scripted by the test".into())),
+                ProviderResult::Hangs => future::pending().await,
+            }
+        })
+    }
+}
+
+/// The providers of a test by their names. As a transport, it sends each request to the provider whose URL it begins with.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Providers {
+    transports: Arc<Mutex<BTreeMap<String, ScriptedTransport>>>,
+    /// The name and the URL of each provider.
+    urls: Vec<(String, reqwest::Url)>,
+}
+
+impl Providers {
+    pub(crate) fn named(&self, name: &str) -> ScriptedTransport {
+        let mut transports = self.transports.lock().unwrap_or_else(PoisonError::into_inner);
+        transports.entry(name.to_ascii_uppercase()).or_default().clone()
+    }
+
+    /// Returns the same providers with the URLs of settings such as `MAIL_URL`.
+    pub(crate) fn with_urls(&self, settings: &BTreeMap<String, String>) -> Self {
+        let urls =
+            settings.iter().filter_map(|(name, url)| Some((name.strip_suffix("_URL")?.to_owned(), url.parse().ok()?)));
+        Self { transports: Arc::clone(&self.transports), urls: urls.collect() }
+    }
+}
+
+impl Transport for Providers {
+    fn send(&self, request: reqwest::Request, max_body: usize) -> BoxFuture<'_, Result<Response, TransportError>> {
+        let target = request.url();
+        let matching = self.urls.iter().filter(|(_, url)| {
+            url.origin() == target.origin() && target.path().starts_with(url.path().trim_end_matches('/'))
+        });
+        let provider = matching.max_by_key(|(_, url)| url.path().len()).map(|(name, _)| self.named(name));
+        Box::pin(async move {
+            match provider {
+                Some(provider) => provider.send(request, max_body).await,
+                None => Err(TransportError::NotSent("no setting such as MAIL_URL has the URL of the request".into())),
             }
         })
     }

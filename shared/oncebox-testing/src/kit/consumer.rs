@@ -3,16 +3,14 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use oncebox::consumer::{Consumer, Verdict};
-use oncebox::operations::{EntryKey, Quarantine};
 use oncebox::quarantine::{QuarantinedMessage, Reason};
 use oncebox::time::Deadline;
 
 use super::given::{Given, Kit};
-use super::message::{SentMessage, SqsMessage, deliveries};
+use super::message::{SentMessage, SqsMessage, batch, deliveries};
 use super::report::Record;
 use super::scenario::{Before, Scenario};
-use crate::sqs::{SqsBatch, receipt_handle};
-use crate::time::database;
+use crate::sqs::receipt_handle;
 
 impl Given {
     /// Builds the consumer under test.
@@ -174,16 +172,8 @@ impl<S: Clone + Send + Sync + 'static> Scenario<Consumer<S>> {
     #[must_use]
     #[track_caller]
     pub fn quarantined(&self) -> Vec<QuarantinedMessage> {
-        let quarantine = Quarantine::new(database(self.kit.memory().clone()), "quarantine");
         let rows = self.changes("quarantine").into_iter().filter_map(|record| record.new_image);
-        // Rows without a reason are parts of large bodies.
-        let keys = rows.filter(|row| row.contains_key("reason")).filter_map(|row| {
-            let key = |name| row.get(name)?.as_s().ok().cloned();
-            Some(EntryKey { pk: key("pk")?, sk: key("sk")? })
-        });
-        keys.filter_map(|key| self.kit.runtime.block_on(quarantine.load(&key)).expect("the quarantine row is invalid"))
-            .map(|entry| entry.message)
-            .collect()
+        self.kit.load_quarantined("quarantine", rows)
     }
 
     #[track_caller]
@@ -212,22 +202,9 @@ impl<S: Clone + Send + Sync + 'static> Scenario<Consumer<S>> {
     #[track_caller]
     fn deliver(mut self, messages: Vec<SentMessage>) -> Self {
         self.before = Before::now(&self.kit);
-        let queue = self.subject.name();
-        let mut batch = if self.kit.is_fifo { SqsBatch::fifo(queue) } else { SqsBatch::standard(queue) };
-        for message in &messages {
-            batch = batch
-                .record(&message.message_id, &message.body)
-                .receive_count(message.receive_count)
-                .sent_at(message.sent_at);
-            for (name, value) in &message.attributes {
-                batch = batch.message_attribute(name, value);
-            }
-            if let Some(group) = &message.group {
-                batch = batch.group(group);
-            }
-        }
+        let event = batch(self.subject.name(), self.kit.is_fifo, &messages);
         let deadline = Deadline::after(self.kit.database().now(), self.timeout);
-        let results = self.kit.runtime.block_on(self.subject.process(&batch.to_json(), deadline));
+        let results = self.kit.runtime.block_on(self.subject.process(&event, deadline));
         let results = results.expect("the batch is valid");
         self.records = messages.into_iter().zip(results).map(|(message, result)| Record { message, result }).collect();
         self.check_faults();

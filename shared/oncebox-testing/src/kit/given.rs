@@ -4,21 +4,26 @@ use std::sync::Arc;
 use oncebox::config::Reader;
 use oncebox::consumer::Queue;
 use oncebox::dynamodb::{Database, Item};
+use oncebox::operations::{EntryKey, Quarantine};
 use oncebox::outbox::Outbox;
+use oncebox::quarantine::QuarantinedMessage;
+use serde::Serialize;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::memory::MemoryStore;
 use crate::queue::MemoryQueue;
 use crate::scripted::ScriptedStore;
-use crate::time::database;
+use crate::time::{CountedIds, database};
+use crate::transport::{Providers, ScriptedTransport};
 
-const SETTINGS: [(&str, &str); 6] = [
+const SETTINGS: [(&str, &str); 7] = [
     ("INBOX_TABLE", "inbox"),
     ("OUTBOX_TABLE", "outbox"),
     ("QUARANTINE_TABLE", "quarantine"),
     ("PENDING_CALLS_TABLE", "pending-calls"),
     ("MAX_RECEIVE_COUNT", "1000"),
     ("EVENT_SOURCE", "/test"),
+    ("ROUTES", r#"{"*": ["arn:aws:sns:eu-central-1:000000000000:events"]}"#),
 ];
 
 /// What exists before the test: tables, items and settings.
@@ -30,22 +35,24 @@ const SETTINGS: [(&str, &str); 6] = [
 /// | `INBOX_TABLE`, `OUTBOX_TABLE`, `QUARANTINE_TABLE`, `PENDING_CALLS_TABLE` | `inbox`, `outbox`, `quarantine`, `pending-calls` |
 /// | `MAX_RECEIVE_COUNT` | `1000` |
 /// | `EVENT_SOURCE` | `/test` |
+/// | `ROUTES` | one topic for all events |
 #[derive(Debug)]
-#[must_use = "the test starts with .consumer(…) or .producer(…)"]
+#[must_use = "the test starts with .system(), .function(…), .consumer(…) or .producer(…)"]
 pub struct Given {
-    pub(super) kit: Kit,
+    pub(crate) kit: Kit,
 }
 
 /// What the code under test is built with.
 #[derive(Debug)]
 pub struct Kit {
-    pub(super) runtime: Runtime,
-    pub(super) is_fifo: bool,
-    pub(super) queue: MemoryQueue,
+    pub(crate) runtime: Runtime,
+    pub(crate) is_fifo: bool,
+    pub(crate) queue: MemoryQueue,
     memory: MemoryStore,
     store: ScriptedStore,
     database: Database,
-    settings: BTreeMap<String, String>,
+    pub(super) settings: BTreeMap<String, String>,
+    pub(super) providers: Providers,
 }
 
 impl Given {
@@ -58,17 +65,8 @@ impl Given {
     pub fn new() -> Self {
         let is_async = Handle::try_current().is_ok();
         assert!(!is_async, "use #[test] without async: the kit has its own runtime with paused time");
-        let runtime = Builder::new_current_thread().enable_all().start_paused(true).build();
-        let runtime = runtime.expect("the runtime cannot be created");
-        let (memory, store, database) = {
-            let _inside = runtime.enter();
-            let memory = MemoryStore::new();
-            let store = ScriptedStore::new(memory.clone());
-            (memory, store.clone(), database(store))
-        };
         let settings = SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-        let queue = MemoryQueue::default();
-        Self { kit: Kit { runtime, is_fifo: false, queue, memory, store, database, settings } }
+        Self { kit: Kit::new(MemoryStore::new, settings) }
     }
 
     /// Adds or replaces a setting.
@@ -77,7 +75,8 @@ impl Given {
         self
     }
 
-    /// Adds an empty table with the partition key and the optional sort key named in `keys`, both strings.
+    /// Adds an empty table with the partition key and the optional sort key named in `keys`. Its first item
+    /// decides whether each is a string, a number or binary.
     pub fn table<const N: usize>(self, name: &str, keys: [&str; N]) -> Self {
         drop(self.kit.memory.clone().table(name, keys));
         self
@@ -90,6 +89,16 @@ impl Given {
     #[track_caller]
     pub fn item(self, table: &str, item: Item) -> Self {
         self.kit.memory.put_item(table, item);
+        self
+    }
+
+    /// Adds a struct, a map or a `json!` object as an item.
+    ///
+    /// # Panics
+    /// Panics if the table does not exist or the item is invalid.
+    #[track_caller]
+    pub fn put(self, table: &str, value: impl Serialize) -> Self {
+        self.kit.memory.put_value(table, value);
         self
     }
 
@@ -120,10 +129,19 @@ impl Kit {
         Arc::new(self.queue.clone())
     }
 
-    /// Returns an outbox on the table `outbox`.
+    /// Returns an outbox on the table `outbox`, with the table `inbox` for idempotent requests.
     #[must_use]
     pub fn outbox(&self) -> Outbox {
-        Outbox::new(self.database(), "outbox", "/test")
+        Outbox::new(self.database(), "outbox", "/test").inbox("inbox")
+    }
+
+    /// Returns the HTTP provider with this name, which responds with status 200 unless the test scripts something else.
+    ///
+    /// A function reaches the provider `MAIL` through `env.provider("MAIL")`, and the provider `AWS` through the SDK clients
+    /// of `env.aws()`.
+    #[must_use]
+    pub fn provider(&self, name: &str) -> ScriptedTransport {
+        self.providers.named(name)
     }
 
     /// Returns the tables, to read or change them.
@@ -137,5 +155,52 @@ impl Kit {
     #[must_use]
     pub fn store(&self) -> &ScriptedStore {
         &self.store
+    }
+
+    fn new(tables: impl FnOnce() -> MemoryStore, settings: BTreeMap<String, String>) -> Self {
+        let runtime = Builder::new_current_thread().enable_all().start_paused(true).build();
+        let runtime = runtime.expect("the runtime cannot be created");
+        let memory = {
+            let _inside = runtime.enter();
+            tables()
+        };
+        let store = ScriptedStore::new(memory.clone());
+        let database = Database::new(store.clone()).with_time(memory.clock(), CountedIds::default());
+        let (queue, providers) = Default::default();
+        Self { runtime, is_fifo: false, queue, memory, store, database, settings, providers }
+    }
+
+    /// Returns a kit with the same items and settings that shares nothing with this one.
+    pub(crate) fn copy(&self) -> Self {
+        Self::new(|| self.memory.copy(), self.settings.clone())
+    }
+
+    pub(crate) fn setting(&self, name: &str) -> &str {
+        self.settings.get(name).map_or("", String::as_str)
+    }
+
+    /// Returns the messages of these rows of a quarantine table.
+    #[track_caller]
+    pub(crate) fn load_quarantined(
+        &self,
+        table: &str,
+        rows: impl IntoIterator<Item = Item>,
+    ) -> Vec<QuarantinedMessage> {
+        let quarantine = Quarantine::new(database(self.memory.clone()), table);
+        // Rows without a reason are parts of large bodies.
+        let keys = rows.into_iter().filter(|row| row.contains_key("reason")).filter_map(|row| {
+            let key = |name| row.get(name)?.as_s().ok().cloned();
+            Some(EntryKey { pk: key("pk")?, sk: key("sk")? })
+        });
+        keys.filter_map(|key| self.runtime.block_on(quarantine.load(&key)).expect("the quarantine row is invalid"))
+            .map(|entry| entry.message)
+            .collect()
+    }
+}
+
+/// An `Env` lives until the process ends. Through its clock, it would keep the files of the runtime open.
+impl Drop for Kit {
+    fn drop(&mut self) {
+        self.memory.clock().leave_runtime();
     }
 }

@@ -5,6 +5,8 @@ use oncebox::event::{Cause, Envelope, Event};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+use crate::sqs::SqsBatch;
+
 /// A message in the queue of the consumer under test. `&event` converts to a message.
 ///
 /// # Examples
@@ -41,16 +43,20 @@ enum Content {
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct SentMessage {
-    pub(super) message_id: String,
-    pub(super) body: String,
-    pub(super) attributes: Attributes,
-    pub(super) group: Option<String>,
-    pub(super) receive_count: u32,
+pub(crate) struct SentMessage {
+    pub(crate) message_id: String,
+    pub(crate) body: String,
+    pub(crate) attributes: Attributes,
+    pub(crate) group: Option<String>,
+    pub(crate) receive_count: u32,
     /// When the queue received the message and delivered it first.
-    pub(super) sent_at: Timestamp,
+    pub(crate) sent_at: Timestamp,
     /// Describes the message in the report of a failed test.
-    pub(super) label: String,
+    pub(crate) label: String,
+    /// Empty if the body is no event.
+    pub(crate) event_type: String,
+    /// `{aggregate type}#{aggregate id}`, or empty if the body is no event.
+    pub(crate) aggregate: String,
 }
 
 impl SqsMessage {
@@ -179,9 +185,9 @@ impl SqsMessage {
     }
 
     /// Adds what an event has only when it is sent, such as `event_id` if it has no id.
-    pub(super) fn send(self, message_id: String, is_fifo: bool, event_id: Uuid, now: Timestamp) -> SentMessage {
-        let (body, label, aggregate) = match self.content {
-            Content::Body(body) => (body, "a given body".to_owned(), String::new()),
+    pub(crate) fn send(self, message_id: String, is_fifo: bool, event_id: Uuid, now: Timestamp) -> SentMessage {
+        let (body, label, event_type, aggregate) = match self.content {
+            Content::Body(body) => (body, "a given body".to_owned(), String::new(), String::new()),
             Content::Event { mut envelope, age } => {
                 envelope.time = now.checked_sub(age).unwrap_or(Timestamp::MIN).to_string();
                 if envelope.id.is_empty() {
@@ -189,16 +195,62 @@ impl SqsMessage {
                 }
                 let label = format!("{} {}", envelope.event_type, envelope.id);
                 let aggregate = format!("{}#{}", envelope.aggregate_type, envelope.aggregate_id);
-                (envelope.to_json().expect("an envelope can be written as JSON"), label, aggregate)
+                (envelope.to_json().expect("an envelope can be written as JSON"), label, envelope.event_type, aggregate)
             }
         };
         let mut attributes = self.attributes;
         let body = self.encodings.iter().fold(body, |body, encode| encode(&body, &mut attributes));
-        let group = self.group.or_else(|| is_fifo.then_some(aggregate));
+        let group = self.group.or_else(|| is_fifo.then(|| aggregate.clone()));
         let sent_at = now.checked_sub(self.retried_for).unwrap_or(Timestamp::MIN);
         let receive_count = self.receive_count.unwrap_or_else(|| deliveries(self.retried_for));
-        SentMessage { message_id, body, attributes, group, receive_count, sent_at, label }
+        SentMessage { message_id, body, attributes, group, receive_count, sent_at, label, event_type, aggregate }
     }
+}
+
+impl SentMessage {
+    /// Creates the message that the relay publishes for an outbox row. Its queue gives it an id.
+    pub(crate) fn published(event: &Envelope, body: String, now: Timestamp) -> Self {
+        let types = [("event_type", &*event.event_type), ("aggregate_type", &*event.aggregate_type)];
+        let attributes = types.into_iter().chain(event.extensions.attributes()).filter(|(_, value)| !value.is_empty());
+        let message = Self {
+            message_id: String::new(),
+            body,
+            attributes: attributes.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            group: None,
+            receive_count: 1,
+            sent_at: now,
+            label: String::new(),
+            event_type: event.event_type.clone(),
+            aggregate: format!("{}#{}", event.aggregate_type, event.aggregate_id),
+        };
+        Self { label: message.subject(), ..message }
+    }
+
+    /// Describes the message by its type and its aggregate id.
+    pub(crate) fn subject(&self) -> String {
+        match self.aggregate.split_once('#') {
+            Some((_, id)) => format!("{} {id}", self.event_type).trim_end().to_owned(),
+            None => self.label.clone(),
+        }
+    }
+}
+
+/// Returns the Lambda event with these messages.
+pub(crate) fn batch<'a>(queue: &str, is_fifo: bool, messages: impl IntoIterator<Item = &'a SentMessage>) -> String {
+    let mut batch = if is_fifo { SqsBatch::fifo(queue) } else { SqsBatch::standard(queue) };
+    for message in messages {
+        batch = batch
+            .record(&message.message_id, &message.body)
+            .receive_count(message.receive_count)
+            .sent_at(message.sent_at);
+        for (name, value) in &message.attributes {
+            batch = batch.message_attribute(name, value);
+        }
+        if let Some(group) = &message.group {
+            batch = batch.group(group);
+        }
+    }
+    batch.to_json()
 }
 
 impl<E: Event> From<&E> for SqsMessage {
@@ -209,7 +261,7 @@ impl<E: Event> From<&E> for SqsMessage {
 }
 
 /// Returns how often a queue has delivered a message that has failed for this time.
-pub(super) fn deliveries(time: Duration) -> u32 {
+pub(crate) fn deliveries(time: Duration) -> u32 {
     u32::try_from(time.as_secs() / 900).unwrap_or(u32::MAX).saturating_add(1)
 }
 

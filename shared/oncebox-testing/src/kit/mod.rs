@@ -2,6 +2,7 @@
 //! runs and checks.
 
 mod consumer;
+mod function;
 mod given;
 mod message;
 mod producer;
@@ -10,7 +11,10 @@ mod scenario;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use function::{http_response, post_request, to_json};
 pub use given::{Given, Kit};
 pub use message::SqsMessage;
+pub(crate) use message::{SentMessage, batch};
 pub use producer::Producer;
+pub(crate) use report::outcome;
 pub use scenario::Scenario;

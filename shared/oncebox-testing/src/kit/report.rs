@@ -1,11 +1,11 @@
 use std::fmt;
 
-use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
+use aws_sdk_dynamodb::types::AttributeValue;
 use oncebox::consumer::RecordResult;
 
 use super::message::SentMessage;
 use crate::memory::StreamRecord;
-use crate::scripted::{Call, Operation};
+use crate::scripted::Call;
 
 #[derive(Debug, Clone)]
 pub(super) struct Record {
@@ -16,19 +16,16 @@ pub(super) struct Record {
 impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let SentMessage { message_id, label, receive_count, .. } = &self.message;
-        let RecordResult { verdict, quarantined, .. } = &self.result;
-        write!(f, "message {message_id} ({label}), delivery {receive_count}: {verdict}")?;
-        if *quarantined {
-            f.write_str(", quarantined")?;
-        }
-        if self.result.is_retried() {
-            f.write_str(", retried")?;
-        }
-        match verdict.error() {
-            Some(reason) => write!(f, ": {reason}"),
-            None => Ok(()),
-        }
+        write!(f, "message {message_id} ({label}), delivery {receive_count}: {}", outcome(&self.result))
     }
+}
+
+/// Describes the verdict of a message, what happens to it, and why.
+pub(crate) fn outcome(result: &RecordResult) -> String {
+    let quarantined = if result.quarantined { ", quarantined" } else { "" };
+    let retried = if result.is_retried() { ", retried" } else { "" };
+    let error = result.verdict.error().map_or_else(String::new, |error| format!(": {error}"));
+    format!("{}{quarantined}{retried}{error}", result.verdict)
 }
 
 /// Prints the report if the test's own assertion fails.
@@ -43,24 +40,12 @@ impl Drop for OnPanic {
 }
 
 pub(super) fn call(call: &Call) -> String {
-    let request = match call.operation {
-        Operation::Transact => call.actions.iter().map(action).collect::<Vec<_>>().join(", "),
-        operation => format!("{operation:?} {}", call.table),
-    };
-    format!("{request}: {}", call.result.as_deref().unwrap_or("no response in time"))
-}
-
-fn action(action: &TransactWriteItem) -> String {
-    let put = action.put.as_ref().map(|put| ("Put", &put.table_name));
-    let update = action.update.as_ref().map(|update| ("Update", &update.table_name));
-    let delete = action.delete.as_ref().map(|delete| ("Delete", &delete.table_name));
-    let check = action.condition_check.as_ref().map(|check| ("ConditionCheck", &check.table_name));
-    let (name, table) = put.or(update).or(delete).or(check).unzip();
-    format!("{} {}", name.unwrap_or_default(), table.map_or("", String::as_str))
+    format!("{}: {}", call.request(), call.result.as_deref().unwrap_or("no response in time"))
 }
 
 pub(super) fn change(table: &str, record: &StreamRecord) -> String {
-    let value = |value: &AttributeValue| value.as_s().cloned().unwrap_or_default();
+    let value =
+        |value: &AttributeValue| value.as_s().or(value.as_n()).map_or_else(|_| format!("{value:?}"), String::clone);
     let mut keys: Vec<String> = record.keys.iter().map(|(name, key)| format!("{name} {}", value(key))).collect();
     keys.sort();
     format!("{} {table}: {}", record.change.event_name(), keys.join(", "))

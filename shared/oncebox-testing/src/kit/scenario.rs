@@ -1,12 +1,13 @@
 use std::fmt::{Display, Write};
 use std::time::Duration;
 
-use oncebox::dynamodb::Item;
+use oncebox::dynamodb::{Item, to_item};
 use oncebox::event::{Envelope, Event};
+use serde::Serialize;
 
 use super::given::Kit;
 use super::report::{self, OnPanic, Record};
-use crate::memory::{MemoryStore, StreamRecord};
+use crate::memory::{MemoryStore, StreamRecord, first_difference};
 use crate::scripted::{Fault, Operation};
 
 /// A running test of `T`, the consumer or the producer.
@@ -93,6 +94,22 @@ impl<T> Scenario<T> {
                 check(&item);
             }
             None => self.fail(format_args!("expected an item {key:?} in {table}, but there is none")),
+        }
+        self
+    }
+
+    /// Checks that an item has the attributes of `expected`, which is a struct, a map or a `json!` object. It can have
+    /// others too. `key` is the value of the partition key, or a pair of partition key and sort key.
+    #[track_caller]
+    pub fn then_has(self, table: &str, key: impl Serialize, expected: impl Serialize) -> Self {
+        let expected = to_item(&expected).unwrap_or_else(|error| self.fail(error));
+        let Some(item) = self.kit.memory().find(table, &key) else {
+            let key = serde_json::to_string(&key).unwrap_or_default();
+            self.fail(format_args!("expected an item {key} in {table}, but there is none"))
+        };
+        if let Some(name) = first_difference(&item, &expected) {
+            let (expected, found) = (expected.get(name), item.get(name));
+            self.fail(format_args!("expected {name} to be {expected:?} in {table}, but it is {found:?}"));
         }
         self
     }

@@ -2,8 +2,9 @@ use aws_sdk_dynamodb::types::{AttributeValue, Put, ReturnValuesOnConditionCheckF
 use oncebox::dynamodb::{CancelCode, CancelReason, Item};
 
 use super::expression::Placeholders;
+use super::key::Key;
 use super::rejection::Rejection;
-use super::table::{Key, Table};
+use super::table::Table;
 use super::value::{MAX_ITEM_BYTES, item_bytes, normalize_item};
 use super::{condition, update};
 

@@ -4,6 +4,8 @@
 mod action;
 mod condition;
 mod expression;
+mod key;
+mod plain;
 mod rejection;
 mod table;
 mod tables;
@@ -22,11 +24,14 @@ use futures::FutureExt;
 use futures::future::{self, BoxFuture};
 use oncebox::dynamodb::{Item, Page, Query, Store, StoreError, WriteError};
 
+pub(crate) use self::plain::first_difference;
 pub use self::table::{Change, StreamRecord};
 
 use self::rejection::Rejection;
 use self::table::{Schema, Table};
 use self::tables::Tables;
+use crate::items::text;
+use crate::time::PausedClock;
 
 /// An in-memory DynamoDB whose clones share their tables.
 ///
@@ -53,7 +58,7 @@ use self::tables::Tables;
 /// Anything else fails with the code `Unsupported` and a message that names it.
 ///
 /// # Differences from DynamoDB
-/// * Keys are strings, except that the sort key of an index can be a number.
+/// * The first item of a table decides whether each of its keys is a string, a number or binary.
 /// * Indexes are always up to date.
 /// * There is no throttling and no `TransactionConflict`; [`ScriptedStore`](crate::ScriptedStore) adds them.
 /// * Expired items are not deleted.
@@ -61,7 +66,7 @@ use self::tables::Tables;
 pub struct MemoryStore(Arc<Mutex<Tables>>);
 
 impl MemoryStore {
-    /// Creates a store whose time is a [`PausedClock`](crate::PausedClock).
+    /// Creates a store whose time is a [`PausedClock`].
     #[must_use]
     pub fn new() -> Self {
         Self(Arc::new(Mutex::new(Tables::new())))
@@ -102,14 +107,14 @@ impl MemoryStore {
         result.unwrap_or_else(|error| panic!("the item for table {table:?} is invalid: {:?}", error.source()));
     }
 
-    /// Returns the item with this partition key and, if the table has one, sort key.
+    /// Returns the item with this partition key and, if the table has one, sort key. Write a number as its digits.
     ///
     /// # Panics
     /// Panics if the table does not exist or has another number of keys.
     #[must_use]
     #[track_caller]
     pub fn item<const N: usize>(&self, table: &str, key: [&str; N]) -> Option<Item> {
-        self.with(table, |table| table.find(&key).cloned())
+        self.with(table, |table| table.find(&key.map(text)).cloned())
     }
 
     /// Returns all items of a table in the order of their keys.
@@ -140,6 +145,22 @@ impl MemoryStore {
     #[track_caller]
     pub fn stream_after(&self, table: &str, count: usize) -> Vec<StreamRecord> {
         self.with(table, |table| table.stream.iter().skip(count).cloned().collect())
+    }
+
+    /// Returns a store with the same items that shares nothing with this one.
+    pub(crate) fn copy(&self) -> Self {
+        Self(Arc::new(Mutex::new(self.lock().copy())))
+    }
+
+    pub(crate) fn add_missing_table(&self, name: &str, keys: &[&str]) {
+        let mut tables = self.lock();
+        if tables.table(name).is_err() {
+            tables.add(name, Schema::new(keys));
+        }
+    }
+
+    pub(crate) fn clock(&self) -> PausedClock {
+        self.lock().clock.clone()
     }
 
     pub(crate) fn tables(&self) -> Vec<String> {

@@ -2,28 +2,26 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use aws_sdk_dynamodb::types::AttributeValue;
-use bigdecimal::BigDecimal;
 use oncebox::dynamodb::{Item, Page};
 
+use super::key::{Key, KeyValue, have_same_types};
 use super::rejection::Rejection;
-use super::value::number;
 
 /// Items in one page, as with `DynamoStore`.
 const PAGE_SIZE: usize = 200;
 
-/// The values of the partition key and of the sort key.
-pub(super) type Key = (String, Option<String>);
-
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Table {
     schema: Schema,
     indexes: BTreeMap<String, Schema>,
     items: BTreeMap<Key, Item>,
+    /// The key of the first item, whose types all keys must have.
+    first_key: Option<Key>,
     pub(super) stream: Vec<StreamRecord>,
 }
 
 /// The names of the key attributes of a table or an index.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Schema {
     partition: String,
     sort: Option<String>,
@@ -31,13 +29,7 @@ pub(super) struct Schema {
 
 /// The place of an item in a table or an index, which ends with the table's key because items of an index can have
 /// equal keys.
-type Position = (String, Option<SortValue>, Key);
-
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum SortValue {
-    Number(BigDecimal),
-    Text(String),
-}
+type Position = (KeyValue, Option<KeyValue>, Key);
 
 /// A record of a table's stream with both images.
 #[derive(Debug, Clone, PartialEq)]
@@ -92,21 +84,25 @@ impl Schema {
         names.filter_map(|name| Some((name.clone(), item.get(name)?.clone()))).collect()
     }
 
+    /// Returns the values of the key attributes, or `None` if one is missing or has a type that a key cannot have.
+    fn values(&self, item: &Item) -> Option<Key> {
+        let value = |name: &String| KeyValue::new(item.get(name)?);
+        let sort = match &self.sort {
+            Some(name) => Some(value(name)?),
+            None => None,
+        };
+        Some((value(&self.partition)?, sort))
+    }
+
     /// Returns the position of an item, or `None` if it lacks a key attribute.
     fn position(&self, item: &Item, key: Key) -> Option<Position> {
-        let sort = match self.sort.as_ref().map(|name| item.get(name)) {
-            None => None,
-            Some(Some(AttributeValue::S(text))) => Some(SortValue::Text(text.clone())),
-            Some(Some(AttributeValue::N(text))) => Some(SortValue::Number(number(text).ok()?)),
-            Some(_) => return None,
-        };
-        Some((item.get(&self.partition)?.as_s().ok()?.clone(), sort, key))
+        self.values(item).map(|(partition, sort)| (partition, sort, key))
     }
 }
 
 impl Table {
     pub(super) fn new(schema: Schema) -> Self {
-        Self { schema, indexes: BTreeMap::new(), items: BTreeMap::new(), stream: Vec::new() }
+        Self { schema, indexes: BTreeMap::new(), items: BTreeMap::new(), first_key: None, stream: Vec::new() }
     }
 
     pub(super) fn add_index(&mut self, name: &str, schema: Schema) {
@@ -121,11 +117,27 @@ impl Table {
         self.items.get(key)
     }
 
+    pub(super) fn key_names(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.schema.partition).chain(&self.schema.sort)
+    }
+
+    pub(super) fn has_sort_key(&self) -> bool {
+        self.schema.sort.is_some()
+    }
+
+    /// Returns the item that a test asks for by the [values](KeyValue::lookup) of its keys.
     #[track_caller]
-    pub(super) fn find(&self, key: &[&str]) -> Option<&Item> {
-        assert_eq!(key.len(), 1 + usize::from(self.schema.sort.is_some()), "the table has another number of keys");
-        let mut values = key.iter().map(|value| (*value).to_owned());
-        self.items.get(&(values.next()?, values.next()))
+    pub(super) fn find(&self, key: &[AttributeValue]) -> Option<&Item> {
+        assert_eq!(key.len(), 1 + usize::from(self.has_sort_key()), "the table has another number of keys");
+        let first = self.first_key.as_ref()?;
+        let likes = [Some(&first.0), first.1.as_ref()];
+        let values: Option<Vec<KeyValue>> =
+            key.iter().zip(likes).map(|(value, like)| KeyValue::lookup(value, like)).collect();
+        let mut values = values.unwrap_or_default().into_iter();
+        match values.next().map(|partition| (partition, values.next())) {
+            Some(found) if have_same_types(&found, first) => self.items.get(&found),
+            _ => panic!("the key {key:?} has other types than the keys of the table, such as {first:?}"),
+        }
     }
 
     /// Returns the key of an item, or `None` if its attributes do not match the schema.
@@ -133,16 +145,13 @@ impl Table {
     /// # Errors
     /// Returns a rejection if a key attribute is empty, which in a transaction concerns the whole request.
     pub(super) fn key(&self, item: &Item) -> Result<Option<Key>, Rejection> {
-        let value = |name: &String| item.get(name).and_then(|value| value.as_s().ok()).cloned();
-        let (partition, sort) = (value(&self.schema.partition), self.schema.sort.as_ref().map(value));
-        if partition.as_deref() == Some("") || sort.as_ref().is_some_and(|sort| sort.as_deref() == Some("")) {
+        if self.key_names().any(|name| item.get(name).and_then(KeyValue::new).is_some_and(|value| value.is_empty())) {
             return Err(Rejection::invalid("a key attribute is an empty string"));
         }
-        Ok(match (partition, sort) {
-            (Some(partition), None) => Some((partition, None)),
-            (Some(partition), Some(Some(sort))) => Some((partition, Some(sort))),
-            _ => None,
-        })
+        Ok(self
+            .schema
+            .values(item)
+            .filter(|key| self.first_key.as_ref().is_none_or(|first| have_same_types(key, first))))
     }
 
     /// Returns the [key](Self::key) of `attributes`, which must not have other attributes.
@@ -180,8 +189,9 @@ impl Table {
             start.as_ref().filter(|_| index.is_none()).map_or(Bound::Unbounded, |(.., key)| Bound::Excluded(key));
         let items = self.items.range::<Key, _>((first, Bound::Unbounded));
         let positions = items.filter_map(|(key, item)| Some((schema.position(item, key.clone())?, item)));
+        let selected = partition.map(|(_, value)| KeyValue::Text(value.to_owned()));
         let mut found: Vec<(Position, &Item)> = positions
-            .filter(|((value, ..), _)| partition.is_none_or(|(_, selected)| value == selected))
+            .filter(|((value, ..), _)| selected.as_ref().is_none_or(|selected| value == selected))
             .filter(|(position, _)| start.as_ref().is_none_or(|start| position > start))
             .take(if index.is_none() { PAGE_SIZE + 1 } else { usize::MAX })
             .collect();
@@ -198,7 +208,10 @@ impl Table {
     /// Replaces or removes an item, and records the change in the stream.
     pub(super) fn write(&mut self, key: Key, new_image: Option<Item>, sequence: u128, written_at: i64) {
         let old_image = match &new_image {
-            Some(item) => self.items.insert(key, item.clone()),
+            Some(item) => {
+                self.first_key.get_or_insert_with(|| key.clone());
+                self.items.insert(key, item.clone())
+            }
             None => self.items.remove(&key),
         };
         let change = match (&old_image, &new_image) {

@@ -5,8 +5,9 @@ use oncebox::dynamodb::{CancelCode, CancelReason, Item, WriteError};
 use oncebox::time::Clock;
 
 use super::action::{Action, Failure};
+use super::key::Key;
 use super::rejection::Rejection;
-use super::table::{Key, Schema, Table};
+use super::table::{Schema, Table};
 use super::value::normalize_item;
 use crate::time::PausedClock;
 
@@ -31,7 +32,7 @@ pub(super) struct Tables {
     /// When each token was committed, the oldest first.
     tokens: VecDeque<(i64, String)>,
     sequence: u128,
-    clock: PausedClock,
+    pub(super) clock: PausedClock,
 }
 
 impl Tables {
@@ -44,6 +45,11 @@ impl Tables {
             sequence: FIRST_SEQUENCE,
             clock,
         }
+    }
+
+    /// Returns a copy of the tables whose clock starts now.
+    pub(super) fn copy(&self) -> Self {
+        Self { tables: self.tables.clone(), sequence: self.sequence, ..Self::new() }
     }
 
     pub(super) fn add(&mut self, name: &str, schema: Schema) {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aws_sdk_dynamodb::types::AttributeValue;
 use proptest::prelude::*;
+use serde_json::{Value, json};
 
 use super::expression::Placeholders;
 use super::*;
@@ -93,4 +94,33 @@ proptest! {
         let expression = tokens.join(" ");
         let _ = (holds(&expression), update(&expression));
     }
+}
+
+#[test]
+fn number_keys_are_equal_and_sorted_by_their_values() {
+    let store = MemoryStore::new().table("scores", ["player", "round"]);
+    for round in ["10", "9", "-1", "1e1"] {
+        store.put_item("scores", item([("player", number(7)), ("round", number(round)), ("was", text(round))]));
+    }
+    let written: Vec<Value> = store.values::<Value>("scores").iter().map(|score| score["was"].clone()).collect();
+    assert_eq!(written, ["-1", "9", "1e1"]);
+    assert_eq!(store.value("scores", (7, 9)), Some(json!({ "player": 7, "round": 9, "was": "9" })));
+    assert_eq!(store.item("scores", ["7", "10.0"]).unwrap()["was"], text("1e1"));
+    assert_eq!(store.value::<Value>("scores", (7, 8)), None);
+}
+
+#[tokio::test]
+async fn binary_keys_are_written_and_read_as_bytes() {
+    let store = MemoryStore::new().table("files", ["hash"]);
+    store.put_value("files", json!({ "hash": [255, 0], "size": 3 }));
+    let key = item([("hash", aws_sdk_dynamodb::types::AttributeValue::B(vec![255, 0].into()))]);
+    assert_eq!(store.get("files", key).await.unwrap().unwrap()["size"], number(3));
+    assert_eq!(store.value("files", [255_u8, 0]), Some(json!({ "hash": [255, 0], "size": 3 })));
+}
+
+#[tokio::test]
+async fn a_key_must_have_the_type_of_the_first_item() {
+    let store = MemoryStore::new().table("scores", ["round"]);
+    store.put_value("scores", json!({ "round": 1 }));
+    assert_eq!(store.get("scores", item([("round", text("1"))])).await.unwrap_err().code, "ValidationException");
 }

@@ -1,0 +1,132 @@
+//! One invocation of a function in a system test, which records its requests and can crash at one of them.
+//!
+//! The fakes pass every request through [`request`]. It finds the invocation in a task-local variable, so it also
+//! works for fakes that the test has created itself. Outside of a system test, it only sends the request.
+
+use std::cell::{Cell, RefCell};
+use std::fmt::Display;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Poll;
+
+use futures::future;
+use jiff::Timestamp;
+use oncebox::dynamodb::Database;
+
+/// A report leaves out the middle of a longer history.
+const FIRST_LINES: usize = 150;
+const LAST_LINES: usize = 30;
+
+tokio::task_local! {
+    static CURRENT: Rc<Invocation>;
+}
+
+/// The request at which a function crashes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Crash {
+    /// Counts the requests of all functions, from 1.
+    pub(crate) request: usize,
+    /// Whether the request takes effect first.
+    pub(crate) is_after: bool,
+}
+
+/// What has happened in one run of a test.
+#[derive(Debug)]
+pub(crate) struct History {
+    /// Has the clock.
+    database: Database,
+    start: Timestamp,
+    crash: Option<Crash>,
+    requests: Cell<usize>,
+    lines: RefCell<Vec<String>>,
+}
+
+struct Invocation {
+    name: String,
+    history: Rc<History>,
+    has_crashed: Cell<bool>,
+}
+
+impl History {
+    pub(crate) fn new(database: Database, crash: Option<Crash>) -> Self {
+        Self { start: database.now(), database, crash, requests: Cell::new(0), lines: RefCell::default() }
+    }
+
+    pub(crate) fn add(&self, line: impl Display) {
+        let seconds = self.database.now().duration_since(self.start).as_secs();
+        self.lines.borrow_mut().push(format!("{seconds:>6} s  {line}"));
+    }
+
+    pub(crate) fn requests(&self) -> usize {
+        self.requests.get()
+    }
+
+    pub(crate) fn report(&self) -> String {
+        let mut lines = self.lines.borrow().clone();
+        if lines.len() > FIRST_LINES + LAST_LINES {
+            let middle = FIRST_LINES..lines.len() - LAST_LINES;
+            let gap = format!("          … {} more lines …", middle.len());
+            lines.splice(middle, [gap]);
+        }
+        lines.join("\n")
+    }
+
+    /// Runs `work` as an invocation of the function `name`, and returns `None` if it crashes.
+    pub(crate) async fn invoke<T>(self: &Rc<Self>, name: &str, work: impl Future<Output = T>) -> Option<T> {
+        let invocation =
+            Rc::new(Invocation { name: name.to_owned(), history: Rc::clone(self), has_crashed: Cell::new(false) });
+        let mut work = pin!(CURRENT.scope(Rc::clone(&invocation), work));
+        future::poll_fn(|context| match work.as_mut().poll(context) {
+            _ if invocation.has_crashed.get() => Poll::Ready(None),
+            progress => progress.map(Some),
+        })
+        .await
+    }
+}
+
+impl Invocation {
+    /// Counts a request, and returns its number unless the function crashes before it.
+    fn start(&self, request: &str) -> Option<usize> {
+        if self.has_crashed.get() {
+            return None;
+        }
+        let number = self.history.requests.get() + 1;
+        self.history.requests.set(number);
+        let crashes = self.history.crash == Some(Crash { request: number, is_after: false });
+        if crashes {
+            self.history.add(format_args!("{} CRASHES before it sends: {request}", self.name));
+            self.has_crashed.set(true);
+        }
+        (!crashes).then_some(number)
+    }
+
+    /// Records the result of a request, and returns whether the function receives it.
+    fn finish(&self, number: usize, request: &str, result: &str) -> bool {
+        self.history.add(format_args!("    {}: {request}: {result}", self.name));
+        if self.history.crash == Some(Crash { request: number, is_after: true }) {
+            self.history.add(format_args!("{} CRASHES before it receives this response", self.name));
+            self.has_crashed.set(true);
+        }
+        !self.has_crashed.get()
+    }
+}
+
+/// Sends a request of the current invocation. If the function crashes, the future never finishes.
+pub(crate) async fn request<T>(
+    describe: impl FnOnce() -> String,
+    send: impl Future<Output = T>,
+    describe_result: impl FnOnce(&T) -> String,
+) -> T {
+    if CURRENT.try_with(|_| ()).is_err() {
+        return send.await;
+    }
+    // Invocations that run at the same time take turns at each request.
+    tokio::task::yield_now().await;
+    let request = describe();
+    let Some(number) = CURRENT.with(|invocation| invocation.start(&request)) else { return future::pending().await };
+    let result = send.await;
+    if !CURRENT.with(|invocation| invocation.finish(number, &request, &describe_result(&result))) {
+        future::pending::<()>().await;
+    }
+    result
+}

@@ -1,0 +1,132 @@
+//! Wires the user's functions as `oncebox::run` does, on the fakes of a [`Kit`].
+
+use std::sync::Arc;
+
+use oncebox::config::Reader;
+use oncebox::consumer::Consumer;
+use oncebox::operations::{EnvParts, Invoke, Wired};
+use oncebox::{Env, Error, Function};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::given::{Given, Kit};
+use super::producer::Producer;
+use super::scenario::Scenario;
+use crate::publisher::MemoryPublisher;
+use crate::sdk::aws_config;
+
+impl Given {
+    /// Wires the consumer under test with the function that its `main` passes to [`oncebox::run`].
+    ///
+    /// Each table also has a setting: `.table("seat-maps", …)` sets `SEAT_MAPS_TABLE`, unless the test does.
+    ///
+    /// # Panics
+    /// Panics if the function is no consumer, or if it would not start.
+    #[track_caller]
+    pub fn function<F: Function<M>, M>(self, wire: impl FnOnce(&'static Env) -> F) -> Scenario<Consumer> {
+        self.consumer(|kit| kit.wire_consumer(wire))
+    }
+
+    /// Wires the producer or API under test, as [`function`](Self::function) wires a consumer.
+    ///
+    /// # Panics
+    /// Panics if the function is of another kind, or if it would not start.
+    #[track_caller]
+    pub fn producer_function<F: Function<M>, M>(
+        self,
+        wire: impl FnOnce(&'static Env) -> F,
+    ) -> Scenario<Producer<Invoke>> {
+        match self.kit.runtime.block_on(self.kit.wire_producer(wire)) {
+            Ok(invoke) => self.producer(|_| invoke),
+            Err(error) => panic!("the producer cannot be built: {error}"),
+        }
+    }
+}
+
+impl<R> Scenario<Producer<Invoke, R>> {
+    /// Invokes the producer with a Lambda event. The result is its response.
+    #[track_caller]
+    pub fn when_invoked(self, event: impl Serialize) -> Scenario<Producer<Invoke, Result<Value, Error>>> {
+        let event = to_json(event);
+        self.when_called(async |invoke| invoke(&event).await)
+    }
+
+    /// Sends a `POST` request with this `Idempotency-Key` and JSON body to an API. The result is the status and the body
+    /// of the response.
+    #[track_caller]
+    pub fn when_posted(self, key: &str, body: impl Serialize) -> Scenario<Producer<Invoke, (u16, Value)>> {
+        let event = to_json(post_request(key, body));
+        self.when_called(async |invoke| http_response(invoke(&event).await))
+    }
+}
+
+impl Kit {
+    pub(crate) fn wire_consumer<F: Function<M>, M>(
+        &self,
+        wire: impl FnOnce(&'static Env) -> F,
+    ) -> Result<Consumer, Error> {
+        match self.runtime.block_on(self.env().wire(wire))? {
+            Wired::Consumer(consumer) => Ok(consumer),
+            _ => Err("the function does not return env.consumer(…); test a producer with Given::producer_function, \
+                      Run::post or Run::invoke"
+                .into()),
+        }
+    }
+
+    pub(crate) async fn wire_producer<F: Function<M>, M>(
+        &self,
+        wire: impl FnOnce(&'static Env) -> F,
+    ) -> Result<Invoke, Error> {
+        match self.env().wire(wire).await? {
+            Wired::Producer(invoke) => Ok(invoke),
+            _ => Err("the function returns neither env.producer(…) nor env.api(…)".into()),
+        }
+    }
+
+    fn env(&self) -> EnvParts {
+        let mut settings = self.settings.clone();
+        for table in self.memory().tables() {
+            let name = table.to_ascii_uppercase().replace(['-', '.'], "_");
+            settings.entry(format!("{name}_TABLE")).or_insert(table);
+        }
+        let transport = Arc::new(self.providers.with_urls(&settings));
+        let settings = Reader::new(move |name| settings.get(name).cloned());
+        let mut parts = EnvParts::new(settings, self.database(), aws_config(self.provider("AWS")));
+        parts.queue = Some(self.queue());
+        parts.transport = Some(transport);
+        parts.publisher = Some(Arc::new(MemoryPublisher::default()));
+        let memory = self.memory().clone();
+        parts.on_table = Some(Box::new(move |table, keys| memory.add_missing_table(table, keys)));
+        parts
+    }
+}
+
+#[track_caller]
+pub(crate) fn to_json(value: impl Serialize) -> String {
+    serde_json::to_string(&value).expect("the value cannot be written as JSON")
+}
+
+/// Returns the Lambda event of a request through an HTTP API without an authorizer.
+#[track_caller]
+pub(crate) fn post_request(key: &str, body: impl Serialize) -> Value {
+    json!({
+        "version": "2.0",
+        "rawPath": "/",
+        "headers": { "content-type": "application/json", "idempotency-key": key },
+        "requestContext": { "http": { "method": "POST", "path": "/" } },
+        "body": to_json(body),
+    })
+}
+
+/// Returns the status and the body that the client of an HTTP API receives. A body that is not JSON becomes a string.
+pub(crate) fn http_response(result: Result<Value, Error>) -> (u16, Value) {
+    let response = match result {
+        Ok(response) => response,
+        Err(error) => return (500, error.to_string().into()),
+    };
+    let Some(status) = response.get("statusCode").and_then(|status| status.as_u64()?.try_into().ok()) else {
+        return (200, response);
+    };
+    let body = response.get("body").and_then(Value::as_str).unwrap_or_default();
+    (status, serde_json::from_str(body).unwrap_or_else(|_| body.into()))
+}

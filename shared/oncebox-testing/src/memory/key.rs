@@ -1,0 +1,55 @@
+//! The values of keys, in the order in which DynamoDB sorts them.
+
+use aws_sdk_dynamodb::types::AttributeValue;
+use bigdecimal::BigDecimal;
+
+use super::value::number;
+
+/// The values of the partition key and of the sort key.
+pub(super) type Key = (KeyValue, Option<KeyValue>);
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(super) enum KeyValue {
+    Number(BigDecimal),
+    Text(String),
+    Binary(Vec<u8>),
+}
+
+impl KeyValue {
+    /// Returns `None` if a key cannot have this type.
+    pub(super) fn new(value: &AttributeValue) -> Option<Self> {
+        match value {
+            AttributeValue::S(text) => Some(Self::Text(text.clone())),
+            AttributeValue::N(text) => number(text).ok().map(Self::Number),
+            AttributeValue::B(bytes) => Some(Self::Binary(bytes.as_ref().to_vec())),
+            _ => None,
+        }
+    }
+
+    /// Reads the value with which a test looks for an item. A string is converted to the type of `like`, a key of the
+    /// table. A list of numbers is binary, because serde writes `Vec<u8>` that way.
+    pub(super) fn lookup(value: &AttributeValue, like: Option<&Self>) -> Option<Self> {
+        match (value, like) {
+            (AttributeValue::S(text), Some(Self::Number(_))) => number(text).ok().map(Self::Number),
+            (AttributeValue::S(text), Some(Self::Binary(_))) => Some(Self::Binary(text.clone().into_bytes())),
+            (AttributeValue::L(bytes), _) => {
+                bytes.iter().map(|byte| byte.as_n().ok()?.parse().ok()).collect::<Option<_>>().map(Self::Binary)
+            }
+            _ => Self::new(value),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        match self {
+            Self::Number(_) => false,
+            Self::Text(text) => text.is_empty(),
+            Self::Binary(bytes) => bytes.is_empty(),
+        }
+    }
+}
+
+pub(super) fn have_same_types(one: &Key, other: &Key) -> bool {
+    let types =
+        |(partition, sort): &Key| (std::mem::discriminant(partition), sort.as_ref().map(std::mem::discriminant));
+    types(one) == types(other)
+}

@@ -1,0 +1,206 @@
+//! Tests of a whole system.
+//!
+//! [`System`] describes the functions and repeats the test, once for each `order` and each crash. Every repetition gets
+//! a new [`Run`], which plays relay, topic and Lambda: it copies new outbox rows to the `queues`, and invokes the
+//! consumers until the queues are empty. `crate::invocation` records the requests and injects the crash.
+
+mod order;
+mod queues;
+mod run;
+mod subscription;
+#[cfg(test)]
+mod tests;
+
+use std::any::Any;
+use std::fmt::{self, Display};
+use std::panic::{self, AssertUnwindSafe};
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures::future::LocalBoxFuture;
+use oncebox::consumer::{Consumer, InvocationError, RecordResult};
+use oncebox::time::Deadline;
+use oncebox::{Env, Function};
+
+pub use self::run::Run;
+pub use self::subscription::Subscription;
+
+use self::order::Order;
+use crate::invocation::Crash;
+use crate::kit::{Given, Kit};
+
+/// The timeout of every function, unless the test sets another. It leaves time for a call.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Producers and consumers on one set of tables. [`Given::system`] creates it.
+///
+/// [`run`](Self::run) repeats a test with many orders of delivery. Every message arrives twice in each of them.
+///
+/// | Seed | Order |
+/// |---|---|
+/// | 0 | Messages arrive in the order in which they were sent, and then their copies. |
+/// | 1 | The newest message arrives first. |
+/// | 2 | All waiting messages arrive at the same time, and their handlers take turns at each request. |
+/// | 3 to 99 | One message arrives as late as possible. By default, each message of the test has its turn. |
+/// | from 100 | The order and the batches are random. By default, the seeds 100 to 109 run. |
+#[derive(Debug)]
+#[must_use = "the test starts with .run(…)"]
+pub struct System {
+    /// Each run starts with a copy of its tables and settings.
+    given: Kit,
+    consumers: Vec<Rc<Deployment>>,
+    timeout: Duration,
+    seeds: Option<Vec<u64>>,
+    crashes: bool,
+}
+
+/// A consumer function with its queue.
+struct Deployment {
+    start: Start,
+    subscription: Subscription,
+}
+
+type Start = Box<dyn Fn(&Kit) -> Result<Box<dyn Process>, String>>;
+
+/// A running [`Consumer`], whatever its state is.
+trait Process {
+    fn name(&self) -> &str;
+
+    fn process<'a>(&'a self, event: &'a str, deadline: Deadline) -> LocalBoxFuture<'a, BatchResult>;
+}
+
+type BatchResult = Result<Vec<RecordResult>, InvocationError>;
+
+impl Given {
+    /// Starts the test of a whole system on these tables and settings.
+    pub fn system(self) -> System {
+        System { given: self.kit, consumers: Vec::new(), timeout: DEFAULT_TIMEOUT, seeds: None, crashes: false }
+    }
+}
+
+impl System {
+    /// Adds a consumer with the function that its `main` passes to [`oncebox::run`]. It gets the same settings as in
+    /// [`Given::function`], and is wired again for each run and after each crash.
+    pub fn function<F: Function<M>, M>(
+        self,
+        wire: impl Fn(&'static Env) -> F + 'static,
+        subscription: impl Into<Subscription>,
+    ) -> Self {
+        self.consumer(move |kit| kit.wire_consumer(&wire), subscription)
+    }
+
+    /// Adds a consumer that `build` creates from [`Kit::settings`] and [`Kit::database`]. It is built again for each run
+    /// and after each crash.
+    pub fn consumer<S: Clone + Send + Sync + 'static, E: Display>(
+        mut self,
+        build: impl Fn(&Kit) -> Result<Consumer<S>, E> + 'static,
+        subscription: impl Into<Subscription>,
+    ) -> Self {
+        let mut subscription = subscription.into();
+        subscription.is_fifo |= self.given.is_fifo;
+        let start: Start = Box::new(move |kit| Ok(Box::new(build(kit).map_err(|error| error.to_string())?)));
+        self.consumers.push(Rc::new(Deployment { start, subscription }));
+        self
+    }
+
+    /// Sets the timeout of every consumer function (default: 30 s). A queue delivers the messages of a crashed function
+    /// again after six times as long.
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Runs only the orders with these seeds, such as `[17]` to repeat a failure, or `0..1000` for a longer search.
+    ///
+    /// # Panics
+    /// Panics if there is no seed, because the test would prove nothing.
+    #[track_caller]
+    pub fn seeds(self, seeds: impl IntoIterator<Item = u64>) -> Self {
+        let seeds: Vec<u64> = seeds.into_iter().collect();
+        assert!(!seeds.is_empty(), "the list of seeds is empty, so the test would not run");
+        Self { seeds: Some(seeds), ..self }
+    }
+
+    /// Also repeats the test with one crash: before each request to DynamoDB, a provider or a queue, and after each has
+    /// taken effect. The client of a crashed producer tries again, and a queue delivers its messages again.
+    ///
+    /// This happens in the orders 0 and 100, or in all that [`seeds`](Self::seeds) names.
+    pub fn crash_at_every_request(self) -> Self {
+        Self { crashes: true, ..self }
+    }
+
+    /// Runs `test` once for each order and each crash, always on new tables. Messages that are left at its end are
+    /// delivered too.
+    ///
+    /// # Panics
+    /// Panics with the seed and the history of the first run in which
+    /// * `test` panics,
+    /// * a message ends in quarantine that [`Run::quarantined`] has not returned to the test, or
+    /// * the queues never become empty.
+    #[track_caller]
+    pub fn run(&self, mut test: impl FnMut(&mut Run)) {
+        let mut seeds = self.seeds.clone().unwrap_or_else(|| vec![order::IN_ORDER]);
+        let mut requests = Vec::new();
+        while let Some(&seed) = seeds.get(requests.len()) {
+            let run = self.run_once(seed, None, &mut test);
+            if self.seeds.is_none() && seed == order::IN_ORDER {
+                seeds.extend(order::default_seeds(run.messages()));
+            }
+            requests.push(run.requests());
+        }
+        let has_crashes = |seed| self.seeds.is_some() || [order::IN_ORDER, order::RANDOM.start].contains(&seed);
+        for (seed, requests) in seeds.into_iter().zip(requests).filter(|(seed, _)| self.crashes && has_crashes(*seed)) {
+            for request in 1..=requests {
+                for is_after in [false, true] {
+                    self.run_once(seed, Some(Crash { request, is_after }), &mut test);
+                }
+            }
+        }
+    }
+
+    #[track_caller]
+    fn run_once(&self, seed: u64, crash: Option<Crash>, test: &mut impl FnMut(&mut Run)) -> Run {
+        // The library takes the random part of its delays from this generator.
+        fastrand::seed(seed);
+        let mut run = match Run::start(self, Order::new(seed), crash) {
+            Ok(run) => run,
+            Err(problem) => panic!("{problem}"),
+        };
+        let result = panic::catch_unwind(AssertUnwindSafe(|| {
+            test(&mut run);
+            run.finish();
+        }));
+        if let Err(panic) = result {
+            let crash = crash.map_or_else(String::new, |Crash { request, is_after }| {
+                format!(", and a function crashes {} request {request}", if is_after { "after" } else { "before" })
+            });
+            panic!(
+                "{}\n\nThe test fails when {}{crash}.\nTo run only this order, add .seeds([{seed}]).\n\n{}\n",
+                message(panic.as_ref()),
+                Order::new(seed),
+                run.report()
+            );
+        }
+        run
+    }
+}
+
+fn message(panic: &(dyn Any + Send)) -> &str {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("the test panicked")
+}
+
+impl<S: Clone + Send + Sync + 'static> Process for Consumer<S> {
+    fn name(&self) -> &str {
+        Consumer::name(self)
+    }
+
+    fn process<'a>(&'a self, event: &'a str, deadline: Deadline) -> LocalBoxFuture<'a, BatchResult> {
+        Box::pin(Consumer::process(self, event, deadline))
+    }
+}
+
+impl fmt::Debug for Deployment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.subscription.fmt(f)
+    }
+}

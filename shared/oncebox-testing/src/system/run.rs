@@ -1,0 +1,429 @@
+use std::fmt::{self, Display, Write};
+use std::panic;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures::future;
+use jiff::Timestamp;
+use oncebox::consumer::RecordResult;
+use oncebox::event::{Envelope, Event};
+use oncebox::operations::StoredEvent;
+use oncebox::quarantine::{QuarantinedMessage, Reason};
+use oncebox::time::Deadline;
+use oncebox::{Env, Error, Function};
+use serde::Serialize;
+use serde_json::Value;
+
+use super::order::Order;
+use super::queues::{Queued, Queues, Ready, later};
+use super::{Deployment, Process, System};
+use crate::invocation::{Crash, History};
+use crate::kit::{Kit, SentMessage, SqsMessage, batch, http_response, outcome, post_request, to_json};
+use crate::memory::Change;
+use crate::transport::ScriptedTransport;
+
+/// Events that consumers can emit while the test waits once. The library itself ends only chains that are too long,
+/// and a loop that branches never gets that far.
+const MAX_EVENTS: usize = 2000;
+/// The `maxReceiveCount` of the templates.
+const MAX_RECEIVES: u32 = 1000;
+/// The visibility timeout that AWS recommends, as a multiple of the function's timeout.
+const VISIBILITY_TIMEOUTS: u32 = 6;
+/// The longest timeout of a Lambda function.
+const PRODUCER_TIMEOUT: Duration = Duration::from_secs(900);
+/// The longest retry delay of the library.
+const LONGEST_DELAY: Duration = Duration::from_secs(900);
+
+/// One run of a [`System`] test.
+///
+/// Consumers receive messages only during [`settle`](Self::settle) and [`wait`](Self::wait). Everything that the test has
+/// sent before can therefore arrive in any order.
+pub struct Run {
+    kit: Kit,
+    consumers: Vec<(Rc<Deployment>, Box<dyn Process>)>,
+    timeout: Duration,
+    order: Order,
+    queues: Queues,
+    history: Rc<History>,
+    /// How many records of the outbox table's stream have been read.
+    streamed: usize,
+    events: Vec<Envelope>,
+    /// The quarantined messages that the test knows of.
+    expected: Vec<QuarantinedMessage>,
+}
+
+impl Run {
+    /// Sends a `POST` request with this `Idempotency-Key` and JSON body to an API, and returns the status and the body of
+    /// the response. `wire` is the function that the API's `main` passes to [`oncebox::run`].
+    ///
+    /// If the API crashes, the request is sent again, as its client would do.
+    #[track_caller]
+    pub fn post<F: Function<M>, M>(
+        &mut self,
+        wire: impl Fn(&'static Env) -> F,
+        key: &str,
+        body: impl Serialize,
+    ) -> (u16, Value) {
+        let (status, body) = http_response(self.invoke_function(wire, &to_json(post_request(key, body))));
+        self.history.add(format_args!("    producer: status {status}: {body}"));
+        self.relay();
+        (status, body)
+    }
+
+    /// Invokes a producer with a Lambda event, and returns its response. If it crashes, it is invoked again.
+    ///
+    /// # Errors
+    /// Returns the producer's error.
+    #[track_caller]
+    pub fn invoke<F: Function<M>, M>(
+        &mut self,
+        wire: impl Fn(&'static Env) -> F,
+        event: impl Serialize,
+    ) -> Result<Value, Error> {
+        let response = self.invoke_function(wire, &to_json(event));
+        self.relay();
+        response
+    }
+
+    /// Calls a producer, which is anything that commits to an outbox, such as [`Kit::outbox`]. If it crashes, it is
+    /// called again, as its client would do.
+    pub fn call<T>(&mut self, producer: impl AsyncFn(&Kit) -> T) -> T {
+        let result = self.produce(producer);
+        self.relay();
+        result
+    }
+
+    /// Publishes an event of another system to the topic: `&event` or an [`SqsMessage`].
+    pub fn publish(&mut self, message: impl Into<SqsMessage>) {
+        let message = self.prepare(message.into());
+        self.fan_out("the test publishes", &message);
+    }
+
+    /// Sends a message, such as a webhook, to the queue of the consumer with this name.
+    ///
+    /// # Panics
+    /// Panics if the system has no such consumer.
+    #[track_caller]
+    pub fn send(&mut self, consumer: &str, message: impl Into<SqsMessage>) {
+        let Some(queue) = self.names().position(|name| name == consumer) else {
+            panic!("the system has no consumer {consumer:?}, only {:?}", self.names().collect::<Vec<_>>())
+        };
+        let message = self.prepare(message.into());
+        let queued = self.enqueue(queue, &message);
+        self.history.add(format_args!("the test sends {}: {queued}", message.label));
+    }
+
+    /// Delivers messages until all queues are empty. The clock advances to each retry and to the end of each delay.
+    pub fn settle(&mut self) {
+        self.deliver_until(Timestamp::MAX);
+    }
+
+    /// Advances the clock by `time`, and delivers the messages that become due. `Duration::ZERO` delivers those that are
+    /// due now.
+    pub fn wait(&mut self, time: Duration) {
+        let end = later(self.now(), time);
+        self.deliver_until(end);
+        self.sleep_until(end);
+    }
+
+    /// Returns an item as JSON, or `null` if it does not exist. `key` is the value of the partition key, or a pair of
+    /// partition key and sort key. [`MemoryStore::value`](crate::MemoryStore::value) returns your own type.
+    #[must_use]
+    #[track_caller]
+    pub fn item(&self, table: &str, key: impl Serialize) -> Value {
+        self.kit.memory().value(table, key).unwrap_or_default()
+    }
+
+    /// Returns the items of a table as JSON, in the order of their keys.
+    #[must_use]
+    #[track_caller]
+    pub fn items(&self, table: &str) -> Vec<Value> {
+        self.kit.memory().values(table)
+    }
+
+    /// Returns the events of type `E` that producers and consumers have committed, in that order.
+    ///
+    /// # Panics
+    /// Panics if such an event has another shape.
+    #[must_use]
+    #[track_caller]
+    pub fn events<E: Event>(&self) -> Vec<E> {
+        let events = self.events.iter();
+        let events = events.filter(|event| event.event_type == E::TYPE && event.schema_version == E::SCHEMA_VERSION);
+        events.map(|event| serde_json::from_str(event.data.get()).expect("the event has another shape")).collect()
+    }
+
+    /// Returns a [provider](Kit::provider), to script its responses or to read its requests. Each run has new ones.
+    #[must_use]
+    pub fn provider(&self, name: &str) -> ScriptedTransport {
+        self.kit.provider(name)
+    }
+
+    /// Returns the messages in quarantine, which then no longer fail the test.
+    #[must_use = "check that the quarantine has only the messages that you expect"]
+    pub fn quarantined(&mut self) -> Vec<QuarantinedMessage> {
+        self.expected = self.quarantine();
+        self.expected.clone()
+    }
+
+    /// Returns the tables, the clock and the faults of this run.
+    #[must_use]
+    pub fn kit(&self) -> &Kit {
+        &self.kit
+    }
+
+    pub(super) fn start(system: &System, order: Order, crash: Option<Crash>) -> Result<Self, String> {
+        let kit = system.given.copy();
+        let mut consumers: Vec<(Rc<Deployment>, Box<dyn Process>)> = Vec::new();
+        for (index, deployment) in system.consumers.iter().enumerate() {
+            let process = (deployment.start)(&kit)
+                .map_err(|error| format!("consumer {} of the system cannot be built: {error}", index + 1))?;
+            if consumers.iter().any(|(_, other)| other.name() == process.name()) {
+                return Err(format!(
+                    "two consumers are called {:?}, so each would take the other's events for duplicates; rename one",
+                    process.name()
+                ));
+            }
+            consumers.push((Rc::clone(deployment), process));
+        }
+        Ok(Self {
+            history: Rc::new(History::new(kit.database(), crash)),
+            kit,
+            consumers,
+            timeout: system.timeout,
+            order,
+            queues: Queues::default(),
+            streamed: 0,
+            events: Vec::new(),
+            expected: Vec::new(),
+        })
+    }
+
+    /// Delivers what is left, and checks what every test expects.
+    pub(super) fn finish(&mut self) {
+        self.settle();
+        let is_expected = |message: &QuarantinedMessage| {
+            self.expected.iter().any(|known| (&known.owner, &known.body) == (&message.owner, &message.body))
+        };
+        if let Some(message) = self.quarantine().iter().find(|message| !is_expected(message)) {
+            fail(format_args!("{}\nIf the test expects this, check it with .quarantined().", describe(message)));
+        }
+        match self.kit.store().unused() {
+            0 => {}
+            unused => fail(format_args!("{unused} scripted faults were not used")),
+        }
+    }
+
+    pub(super) fn messages(&self) -> u64 {
+        self.queues.originals()
+    }
+
+    pub(super) fn requests(&self) -> usize {
+        self.history.requests()
+    }
+
+    pub(super) fn report(&self) -> String {
+        let mut report = self.history.report();
+        if let Some(message) = self.quarantine().first() {
+            let _ = write!(report, "\n\nIn quarantine: {}", describe(message));
+        }
+        report
+    }
+
+    fn invoke_function<F: Function<M>, M>(
+        &self,
+        wire: impl Fn(&'static Env) -> F,
+        event: &str,
+    ) -> Result<Value, Error> {
+        self.produce(async |kit| match kit.wire_producer(&wire).await {
+            Ok(invoke) => invoke(event).await,
+            Err(error) => fail(format_args!("the producer cannot be built: {error}")),
+        })
+    }
+
+    fn produce<T>(&self, producer: impl AsyncFn(&Kit) -> T) -> T {
+        loop {
+            self.history.add("the test calls a producer");
+            let invocation = self.history.invoke("producer", producer(&self.kit));
+            match self.kit.runtime.block_on(async { tokio::time::timeout(PRODUCER_TIMEOUT, invocation).await }) {
+                Ok(Some(result)) => return result,
+                Ok(None) => {}
+                Err(_elapsed) => fail("the producer did not return within 15 minutes"),
+            }
+        }
+    }
+
+    fn deliver_until(&mut self, end: Timestamp) {
+        self.relay();
+        let earlier_events = self.events.len();
+        while let Some(due) = self.queues.next_due().filter(|due| *due <= end) {
+            self.sleep_until(due);
+            let batches = self.order.choose(self.queues.ready(self.now()));
+            self.deliver(&batches);
+            self.relay();
+            if let Some(emitted) = self.events.get(earlier_events..).filter(|emitted| emitted.len() > MAX_EVENTS) {
+                let mut types: Vec<&str> =
+                    emitted.iter().skip(MAX_EVENTS / 2).map(|event| &*event.event_type).collect();
+                types.sort_unstable();
+                types.dedup();
+                fail(format_args!(
+                    "the consumers have emitted more than {MAX_EVENTS} events without becoming quiet, which is probably \
+                     an endless loop of {}; if it is not, call .settle() after fewer messages",
+                    types.join(", ")
+                ));
+            }
+        }
+    }
+
+    /// Invokes a consumer for each batch, all at the same time.
+    fn deliver(&mut self, batches: &[Vec<Ready>]) {
+        let (now, visibility_timeout) = (self.now(), self.timeout.saturating_mul(VISIBILITY_TIMEOUTS));
+        let mut receive = |ready: &Ready| self.queues.receive(*ready, now, visibility_timeout);
+        let batches: Vec<Vec<Queued>> = batches.iter().map(|batch| batch.iter().map(&mut receive).collect()).collect();
+        let labels = (1..).map(|number| if batches.len() > 1 { format!("[{number}]") } else { String::new() });
+        let invocations = batches.iter().zip(labels).map(|(messages, label)| self.process(messages, label));
+        let results = self.kit.runtime.block_on(future::join_all(invocations));
+
+        let now = self.now();
+        for (messages, results) in batches.iter().zip(results) {
+            let Some(results) = results else {
+                self.restart(messages);
+                continue;
+            };
+            for (queued, result) in messages.iter().zip(results) {
+                if !result.is_retried() {
+                    self.queues.delete(&queued.handle(), now);
+                } else if queued.message.receive_count < MAX_RECEIVES {
+                    self.queues.delay(&queued.handle(), now, retry_delay(queued.message.receive_count));
+                } else {
+                    let consumer = self.consumer(queued.queue).1.name();
+                    let error = result.verdict.error().unwrap_or(result.verdict.name());
+                    fail(format_args!("{consumer} never finishes {queued}, in {MAX_RECEIVES} deliveries: {error}"));
+                }
+            }
+        }
+        let (delays, deleted) = self.kit.queue.take();
+        for (handle, seconds) in delays {
+            self.queues.delay(&handle, now, Duration::from_secs(seconds.into()));
+        }
+        for handle in deleted {
+            self.queues.delete(&handle, now);
+        }
+    }
+
+    /// Returns the result of each message, or `None` if the function crashes.
+    async fn process(&self, messages: &[Queued], label: String) -> Option<Vec<RecordResult>> {
+        let (deployment, process) = self.consumer(messages.first()?.queue);
+        let name = format!("{}{label}", process.name());
+        for queued in messages {
+            let again = if queued.message.receive_count > 1 { " again" } else { "" };
+            self.history.add(format_args!("{name} receives {queued}{again}"));
+        }
+        let event =
+            batch(process.name(), deployment.subscription.is_fifo, messages.iter().map(|queued| &queued.message));
+        let processed = process.process(&event, Deadline::after(self.now(), self.timeout));
+        let results = self.history.invoke(&name, processed).await?.expect("the batch is valid");
+        for (queued, result) in messages.iter().zip(&results) {
+            self.history.add(format_args!("    {name}: message {}: {}", queued.number(), outcome(result)));
+        }
+        Some(results)
+    }
+
+    /// Replaces the consumer of these messages, because a crash loses what the process has in memory.
+    fn restart(&mut self, messages: &[Queued]) {
+        if let Some((deployment, process)) = messages.first().and_then(|queued| self.consumers.get_mut(queued.queue)) {
+            *process = (deployment.start)(&self.kit)
+                .unwrap_or_else(|error| fail(format_args!("{} cannot be built again: {error}", process.name())));
+        }
+    }
+
+    /// Publishes the new rows of the outbox table.
+    fn relay(&mut self) {
+        let records = self.kit.memory().stream_after(self.kit.setting("OUTBOX_TABLE"), self.streamed);
+        self.streamed += records.len();
+        for row in records.into_iter().filter(|record| record.change == Change::Insert) {
+            let stored = row.new_image.as_ref().and_then(StoredEvent::read);
+            let Some((event, body)) = stored.and_then(|row| Some((Envelope::parse(&row.body).ok()?, row.body))) else {
+                fail(format_args!("the relay cannot publish the outbox row {:?}, which has no valid event", row.keys))
+            };
+            self.fan_out("the relay publishes", &SentMessage::published(&event, body, self.now()));
+            self.events.push(event);
+        }
+    }
+
+    fn fan_out(&mut self, action: &str, message: &SentMessage) {
+        let accepts = |queue: &usize| self.consumer(*queue).0.subscription.accepts(&message.event_type);
+        let queues: Vec<usize> = (0..self.consumers.len()).filter(accepts).collect();
+        let queued: Vec<String> = queues.into_iter().map(|queue| self.enqueue(queue, message)).collect();
+        let queued = if queued.is_empty() { "no consumer subscribes to it".to_owned() } else { queued.join(", ") };
+        self.history.add(format_args!("{action} {}: {queued}", message.label));
+    }
+
+    /// Adds a message to a queue, and describes where it is.
+    fn enqueue(&mut self, queue: usize, message: &SentMessage) -> String {
+        let subscription = self.consumer(queue).0.subscription.clone();
+        let mut message = message.clone();
+        if subscription.is_fifo {
+            message.group.get_or_insert_with(|| message.aggregate.clone());
+        }
+        self.queues.add(queue, &subscription, message, self.now());
+        format!("message {} for {}", self.queues.originals(), self.consumer(queue).1.name())
+    }
+
+    fn prepare(&mut self, message: SqsMessage) -> SentMessage {
+        self.relay();
+        let mut message = message.send(String::new(), false, self.kit.database().new_id(), self.now());
+        message.label = message.subject();
+        message
+    }
+
+    fn quarantine(&self) -> Vec<QuarantinedMessage> {
+        let table = self.kit.setting("QUARANTINE_TABLE");
+        self.kit.load_quarantined(table, self.kit.memory().items(table))
+    }
+
+    fn consumer(&self, queue: usize) -> &(Rc<Deployment>, Box<dyn Process>) {
+        self.consumers.get(queue).expect("every queue has a consumer")
+    }
+
+    fn names(&self) -> impl Iterator<Item = &str> {
+        self.consumers.iter().map(|(_, process)| process.name())
+    }
+
+    fn now(&self) -> Timestamp {
+        self.kit.database().now()
+    }
+
+    fn sleep_until(&self, time: Timestamp) {
+        if let Ok(time) = Duration::try_from(time.duration_since(self.now())) {
+            self.kit.runtime.block_on(tokio::time::advance(time));
+        }
+    }
+}
+
+impl fmt::Debug for Run {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.history.report())
+    }
+}
+
+/// Returns the delay for a consumer that was built without [`Kit::queue`]. On Lambda, it would set a similar one.
+fn retry_delay(receive_count: u32) -> Duration {
+    Duration::from_secs(2_u64.saturating_pow(receive_count)).min(LONGEST_DELAY)
+}
+
+fn describe(message: &QuarantinedMessage) -> String {
+    let QuarantinedMessage { owner, event_type, aggregate_id, receive_count, detail, .. } = message;
+    let event = format!("{event_type} {aggregate_id}");
+    let event = if event_type.is_empty() { "a message" } else { event.trim_end() };
+    match message.reason {
+        Reason::Exhausted => format!("{owner} never finishes {event}, in {receive_count} deliveries: {detail}"),
+        Reason::Unknown => format!("{owner} cannot know whether its call for {event} was carried out: {detail}"),
+        _ => format!("{owner} rejects {event}: {detail}"),
+    }
+}
+
+/// Ends the run without printing anything, because [`System::run`] prints the problem with the history.
+fn fail(problem: impl Display) -> ! {
+    panic::resume_unwind(Box::new(problem.to_string()))
+}
