@@ -1,0 +1,37 @@
+use crate::events::ReservationPaid;
+use crate::tables::{Reservation, Tables};
+use oncebox::{decode, prelude::*};
+
+#[derive(serde::Deserialize)]
+struct Charge {
+    amount: u64,
+    reference: String,
+}
+
+/// Books the webhooks of the payment provider, and credits the organiser.
+pub fn payments(env: &Env) -> impl Function {
+    let webhook = decode::json("/paylane").id("/id").event_type("/type");
+    env.consumer("payments", Tables::new(env))
+        .decode(webhook.time("/created").data("/data/object"))
+        .on_type("charge.succeeded", book)
+}
+
+async fn book(charge: Message<Charge>, reads: Reads, tables: Tables) -> Result<Effects, Error> {
+    let id = &charge.reference;
+    let found: Option<Reservation> = reads.get_item(&tables.reservations, id).await?;
+    let reservation = found.ok_or(Permanent::new("the reservation does not exist"))?;
+    match reservation.status.as_str() {
+        "held" => {}
+        "reserved" => return Err("the seats are not held yet".into()),
+        other => return Err(Permanent::new(format!("refund: the reservation is {other}")).into()),
+    }
+    let concert = tables.concert(&reads, &reservation.concert_id).await?;
+    let account = tables.accounts.item(concert.organiser_id);
+    Ok(Effects::new()
+        .apply(tables.transition(id, "held", "paid"))
+        .apply(account.add("balance_cents", charge.amount))
+        .emit(ReservationPaid {
+            reservation_id: id.clone(),
+            email: reservation.customer.email,
+        }))
+}

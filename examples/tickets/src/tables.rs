@@ -1,0 +1,44 @@
+use crate::events::{Customer, Seats};
+use oncebox::{dynamodb::Write, prelude::*};
+
+#[derive(serde::Deserialize)]
+pub struct Reservation {
+    pub concert_id: String,
+    pub customer: Customer,
+    pub seats: Seats,
+    pub status: String,
+}
+
+#[derive(serde::Deserialize)]
+pub struct Concert {
+    pub available: u32,
+    pub organiser_id: String,
+}
+
+#[derive(Clone)]
+pub struct Tables {
+    pub concerts: Table,
+    pub reservations: Table,
+    pub accounts: Table,
+}
+
+impl Tables {
+    pub fn new(env: &Env) -> Self {
+        Self {
+            concerts: env.table("CONCERTS_TABLE", ["concert_id"]),
+            reservations: env.table("RESERVATIONS_TABLE", ["reservation_id"]),
+            accounts: env.table("ACCOUNTS_TABLE", ["account_id"]),
+        }
+    }
+
+    pub async fn concert(&self, reads: &Reads, id: &str) -> Result<Concert, HandlerError> {
+        let concert = reads.get_item(&self.concerts, id).await?;
+        concert.ok_or(HandlerError::permanent("the concert does not exist"))
+    }
+
+    /// Changes the status of a reservation if it is still `from`.
+    pub fn transition(&self, id: &str, from: &str, to: &str) -> Write {
+        let reservation = self.reservations.item(id);
+        reservation.if_eq("status", from).set("status", to)
+    }
+}

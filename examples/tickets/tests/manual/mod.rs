@@ -1,0 +1,66 @@
+//! The samples of `docs/how-to/testing.md` and of the test kit's README.
+
+use oncebox::http::Response;
+use oncebox_testing::{Fault, Given};
+use serde_json::json;
+use tickets::events::{ReservationPaid, SeatsHeld, SeatsReserved};
+use tickets::{inventory, reserve};
+
+use super::{order, reserved, shop, tables, with_reservation};
+
+#[test]
+fn a_reservation_takes_its_seats_once() {
+    let concert = json!({ "concert_id": "c-1", "organiser_id": "org-1", "available": 3 });
+    Given::new()
+        .table("concerts", ["concert_id"])
+        .table("reservations", ["reservation_id"])
+        .table("accounts", ["account_id"])
+        .put("concerts", concert)
+        .system()
+        .function(inventory, ["SeatsReserved"])
+        .crash_at_every_request()
+        .run(|shop| {
+            let (status, _) = shop.post(reserve, "key-1", order(2));
+            assert_eq!(status, 201);
+            shop.settle();
+            assert_eq!(shop.item("concerts", "c-1")["available"], 1);
+        });
+}
+
+#[test]
+fn a_refused_mail_is_sent_again() {
+    shop(3).run(|shop| {
+        shop.provider("MAIL").on_send(Response::new(503, ""));
+        shop.publish(&ReservationPaid {
+            reservation_id: "r-1".into(),
+            email: "ada@example.com".into(),
+        });
+        shop.settle();
+        assert_eq!(shop.provider("MAIL").requests().len(), 2);
+    });
+}
+
+#[test]
+fn one_consumer() {
+    with_reservation(3, "reserved")
+        .function(inventory)
+        .with_fault(Fault::ResponseLost)
+        .when(&reserved())
+        .then_applied()
+        .then_emitted(|held: &SeatsHeld, _| assert_eq!(held.reservation_id, "r-1"))
+        .redelivered()
+        .then_duplicate()
+        .then_has("concerts", "c-1", json!({ "available": 1 }));
+}
+
+#[test]
+fn one_producer() {
+    tables(3)
+        .producer_function(reserve)
+        .when_posted("key-1", order(2))
+        .then_emitted(|event: &SeatsReserved, _| assert_eq!(event.order.concert_id, "c-1"))
+        .with_constant_fault(Fault::Throttled)
+        .when_posted("key-2", order(2))
+        .then_returned(|(status, _)| assert_eq!(*status, 503))
+        .then_nothing_written();
+}

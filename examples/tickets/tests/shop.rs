@@ -1,0 +1,206 @@
+mod manual;
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use oncebox::quarantine::Reason;
+use oncebox_testing::{Fault, Given, ProviderResult, SqsMessage, Subscription, System};
+use serde_json::{Value, json};
+use tickets::events::{Area, ReservationPaid, SeatsHeld, SeatsReserved, SoldOut};
+use tickets::{expiry, inventory, mail, payments, reserve};
+
+const HOLD: Duration = Duration::from_secs(900);
+
+#[test]
+fn the_whole_chain() {
+    shop(3).crash_at_every_request().run(|shop| {
+        let (_, response) = shop.post(reserve, "key-1", order(2));
+        let id = response["reservation_id"].as_str().unwrap();
+        shop.send("payments", webhook(id));
+        shop.settle();
+        assert_eq!(shop.item("reservations", id)["status"], "paid");
+        assert_eq!(shop.item("concerts", "c-1")["available"], 1);
+        assert_eq!(shop.item("accounts", "org-1")["balance_cents"], 9000);
+        // After a crash around the call, an operator must ask the provider whether it got the mail.
+        let unsure = shop.quarantined();
+        assert!(unsure.iter().all(|mail| mail.reason == Reason::Unknown));
+        let mails = shop.provider("MAIL").requests().len();
+        assert!(mails == 1 || (mails == 0 && !unsure.is_empty()));
+    });
+}
+
+/// The functions and subscriptions of `template.yaml`.
+fn shop(available: u32) -> System {
+    tables(available)
+        .system()
+        .function(inventory, ["SeatsReserved"])
+        .function(payments, Subscription::none())
+        .function(expiry, Subscription::to(["SeatsHeld"]).delay(HOLD))
+        .function(mail, ["ReservationPaid"])
+}
+
+fn tables(available: u32) -> Given {
+    Given::new()
+        .table("concerts", ["concert_id"])
+        .table("reservations", ["reservation_id"])
+        .table("accounts", ["account_id"])
+        .setting("MAIL_URL", "https://mail.test")
+        .put("concerts", concert(available))
+}
+
+fn concert(available: u32) -> Value {
+    json!({ "concert_id": "c-1", "organiser_id": "org-1", "available": available })
+}
+
+fn order(quantity: u32) -> Value {
+    json!({
+        "concert_id": "c-1",
+        "customer": { "name": "Ada", "email": "ada@example.com" },
+        "seats": { "quantity": quantity, "area": { "seated": { "block": "B" } } },
+    })
+}
+
+fn webhook(reference: &str) -> SqsMessage {
+    let body = json!({
+        "id": "evt_1", "type": "charge.succeeded", "created": 1_800_000_000,
+        "data": { "object": { "amount": 9000, "reference": reference } },
+    });
+    SqsMessage::body(body.to_string())
+}
+
+/// The tables with the reservation `r-1` of two seats.
+fn with_reservation(available: u32, status: &str) -> Given {
+    let mut reservation = order(2);
+    reservation["reservation_id"] = json!("r-1");
+    reservation["status"] = json!(status);
+    tables(available).put("reservations", reservation)
+}
+
+fn reserved() -> SeatsReserved {
+    SeatsReserved {
+        reservation_id: "r-1".into(),
+        order: serde_json::from_value(order(2)).unwrap(),
+    }
+}
+
+#[test]
+fn the_last_seats_are_held_once_and_return_if_nobody_pays() {
+    shop(3).run(|shop| {
+        shop.post(reserve, "key-1", order(2));
+        shop.post(reserve, "key-2", order(2));
+        shop.wait(HOLD / 2);
+        assert_eq!(shop.item("concerts", "c-1")["available"], 1);
+        assert_eq!(shop.events::<SoldOut>().len(), 1);
+        shop.settle();
+        assert_eq!(shop.item("concerts", "c-1")["available"], 3);
+    });
+}
+
+#[test]
+fn a_retry_of_the_client_reserves_once() {
+    tables(3)
+        .producer_function(reserve)
+        .with_fault(Fault::ResponseLost)
+        .when_posted("key-1", order(2))
+        .then_emitted(|event: &SeatsReserved, _| {
+            assert!(matches!(&event.order.seats.area, Area::Seated { block } if block == "B"));
+        })
+        .when_posted("key-1", order(2))
+        .then_returned(|(status, _)| assert_eq!(*status, 201))
+        .then_nothing_written();
+}
+
+#[test]
+fn invalid_requests_are_refused() {
+    shop(3).run(|shop| {
+        for (key, body, status) in [
+            ("", order(2), 400),
+            ("key-1", order(0), 400),
+            ("key-1", json!({ "concert_id": "c-1" }), 400),
+            ("key-1", order(2), 201),
+            ("key-1", order(1), 422),
+        ] {
+            assert_eq!(shop.post(reserve, key, body).0, status);
+        }
+        assert_eq!(shop.items("reservations").len(), 1);
+    });
+}
+
+#[test]
+fn seats_are_held_once() {
+    with_reservation(3, "reserved")
+        .function(inventory)
+        .when(&reserved())
+        .then_emitted(|held: &SeatsHeld, _| assert_eq!(held.expires_at, 1_800_000_900))
+        .redelivered()
+        .then_duplicate()
+        .then_has("concerts", "c-1", json!({ "available": 1 }));
+}
+
+#[test]
+fn the_loser_of_a_race_is_sold_out() {
+    with_reservation(2, "reserved")
+        .function(inventory)
+        .before_commit(|tables| tables.put_value("concerts", concert(1)))
+        .when(&reserved())
+        .then_emitted(|_: &SoldOut, _| ())
+        .then_has("reservations", "r-1", json!({ "status": "sold_out" }));
+}
+
+#[test]
+fn a_late_payment_needs_a_person() {
+    with_reservation(2, "expired")
+        .function(payments)
+        .when(webhook("r-1"))
+        .then_quarantined(Reason::Permanent, "refund");
+}
+
+#[test]
+fn an_unpaid_reservation_expires() {
+    with_reservation(0, "held")
+        .function(expiry)
+        .when(&SeatsHeld {
+            reservation_id: "r-1".into(),
+            expires_at: 1_800_000_900,
+        })
+        .then_transient("not due")
+        .wait(HOLD)
+        .retried()
+        .then_applied()
+        .then_has("concerts", "c-1", json!({ "available": 2 }));
+}
+
+#[test]
+fn a_mail_is_not_sent_twice() {
+    let test = tables(0).function(mail).timeout(Duration::from_secs(30));
+    let provider = test.kit().provider("MAIL");
+    provider.on_send(ProviderResult::ResponseLost);
+    test.when(&ReservationPaid {
+        reservation_id: "r-1".into(),
+        email: "ada@example.com".into(),
+    })
+    .then_quarantined(Reason::Unknown, "lost")
+    .redelivered();
+    assert_eq!(provider.requests().len(), 1);
+}
+
+#[test]
+fn the_shop_stays_small() {
+    fn lines(path: &Path) -> usize {
+        match fs::read_dir(path) {
+            Ok(folder) => folder.map(|entry| lines(&entry.unwrap().path())).sum(),
+            Err(_) => fs::read_to_string(path).unwrap().lines().count(),
+        }
+    }
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    for (path, limit) in [("src", 300), ("template.yaml", 160)] {
+        let lines = lines(&root.join(path));
+        assert!(lines <= limit, "{path} has {lines} lines");
+    }
+    let source = include_str!("shop.rs").lines();
+    let chain = source.skip_while(|line| *line != "fn the_whole_chain() {");
+    // The attribute and the closing brace count too.
+    let chain = chain.take_while(|line| *line != "}").count() + 2;
+    assert!((3..=20).contains(&chain), "the test has {chain} lines");
+}
