@@ -36,10 +36,9 @@ fn every_rust_example_is_part_of_this_test() {
     let mut sources = files(&tests.join("docs"), "rs");
     // The test of the starter compiles and runs these.
     sources.extend(["src/lib.rs", "tests/orders.rs"].map(|file| root.join("templates/starter").join(file)));
+    sources.extend(files(&root.join("examples/tickets/tests/manual"), "rs"));
     let sources: String = sources.iter().map(read).collect();
     let mut pages = files(&root.join("docs/how-to"), "md");
-    // The function `billing` runs the examples of this page.
-    pages.retain(|page| !page.ends_with("testing.md"));
     let others = [
         "README.md",
         "docs/getting-started.md",

@@ -25,11 +25,6 @@ use serde::Deserialize;
 #[cfg(feature = "fault-injection")]
 pub use sabotage::sabotage;
 
-/// Runs the examples of the page, which test this function.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/how-to/testing.md")]
-struct Testing;
-
 /// The consumer's name in stored keys.
 pub const CONSUMER: &str = "billing";
 
