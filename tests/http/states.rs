@@ -236,6 +236,16 @@ async fn a_copy_of_a_discarded_event_makes_no_second_call() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_event_that_was_removed_from_its_message_is_not_applied_from_a_copy() {
+    for kind in kinds() {
+        let system = System::executed(kind, &CAPTURE).await;
+        system.calls().discard_call(&system.call().await, system.deadline()).await.unwrap();
+        assert_eq!(system.advice().await, Advice::Discard);
+        system.expect(&CAPTURE, "permanent").await;
+    }
+}
+
 /// Earlier releases quarantine the event of a row without a request.
 #[tokio::test(start_paused = true)]
 async fn a_discard_removes_request_and_response_and_blanks_nothing() {

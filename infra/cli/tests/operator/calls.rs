@@ -85,6 +85,6 @@ pub(crate) async fn a_call_is_kept_until_its_last_message_is_discarded(stack: &S
         assert_eq!((call.contains_key("body"), call.contains_key("discarded_at")), (is_kept, !is_kept), "{target}");
     }
     assert_eq!(deliver(stack, "order-api", "copied").await, "permanent");
-    assert_eq!(tool.json(&["quarantine", "redrive", "copied", "--yes"]).1["done"], 0);
+    assert!(tool.json(&["trace", "order-api#copied"]).1["next"].to_string().contains("remove it too"));
     assert_eq!(tool.json(&["quarantine", "discard", "copied", "--yes"]).1["done"], 1);
 }

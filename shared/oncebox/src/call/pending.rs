@@ -438,10 +438,7 @@ impl PendingCalls {
             Resolution::NotExecuted => call.forget(&self.table)?,
             Resolution::Executed(response) => call.repair(set_response(&response), &self.table, &self.new_lease())?,
         };
-        match self.database.transact(&[action], deadline).await {
-            Err(error) if error.condition_failed(0) => Err(PendingCallError::Changed),
-            other => Ok(other?),
-        }
+        self.write(action, deadline).await
     }
 
     /// Removes a message from quarantine, and erases the request and the response of its call. The row stays, so that a
@@ -456,18 +453,40 @@ impl PendingCalls {
         entry: &Entry,
         deadline: Deadline,
     ) -> Result<(), PendingCallError> {
-        let now = self.database.now();
-        call.check_idle(now)?;
-        let erase = call.discarded.is_none().then(|| call.erase(now.as_millisecond()));
-        let erase = erase.map(|update| call.repair(update, &self.table, &self.new_lease())).transpose()?;
+        let erase = self.erase(call)?;
         // Only this database translates the key of a call in format 1.
         let quarantine = Quarantine::new(self.database.clone(), Arc::clone(&quarantine.table));
         match quarantine.remove_with(entry, erase, deadline).await {
             Err(QuarantineError::Write(WriteError::Cancelled(reasons)))
-                if reasons.last().is_some_and(|reason| reason.code == CancelCode::ConditionalCheckFailed) =>
+                if reasons.iter().any(|reason| reason.code == CancelCode::ConditionalCheckFailed) =>
             {
                 Err(PendingCallError::Changed)
             }
+            other => Ok(other?),
+        }
+    }
+
+    /// Erases a call like [`discard`](Self::discard), but leaves its message in quarantine. Use it when you remove the event
+    /// from a message with several events.
+    ///
+    /// # Errors
+    /// Returns [`PendingCallError`] if a delivery is sending the request, or continued the call after it was read.
+    pub async fn discard_call(&self, call: &PendingCall, deadline: Deadline) -> Result<(), PendingCallError> {
+        let Some(erase) = self.erase(call)? else { return Ok(()) };
+        self.write(erase, deadline).await
+    }
+
+    /// Returns the action that erases the call, or `None` if it was discarded before.
+    fn erase(&self, call: &PendingCall) -> Result<Option<TransactWriteItem>, PendingCallError> {
+        let now = self.database.now();
+        call.check_idle(now)?;
+        let update = call.discarded.is_none().then(|| call.erase(now.as_millisecond()));
+        Ok(update.map(|update| call.repair(update, &self.table, &self.new_lease())).transpose()?)
+    }
+
+    async fn write(&self, action: TransactWriteItem, deadline: Deadline) -> Result<(), PendingCallError> {
+        match self.database.transact(&[action], deadline).await {
+            Err(error) if error.condition_failed(0) => Err(PendingCallError::Changed),
             other => Ok(other?),
         }
     }

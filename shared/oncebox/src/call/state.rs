@@ -61,7 +61,7 @@ pub enum Advice {
     /// The call was carried out. Let the handler commit its effects and redrive the message, or correct the data and
     /// discard it.
     RedriveOrDiscard,
-    /// Discard the message, because it is a copy of a discarded event.
+    /// Discard the message, because it is a copy of a discarded event. If it has several events, remove this one by an edit.
     Discard,
 }
 

@@ -8,7 +8,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
-use oncebox::operations::{Advice, Entry, PendingCall, Quarantine, QuarantineError};
+use oncebox::operations::{Advice, Entry, Quarantine, QuarantineError};
 use oncebox::quarantine::{QuarantinedMessage, Reason};
 use oncebox::telemetry::redacted_message;
 use oncebox::time::Deadline;
@@ -257,8 +257,7 @@ async fn carry_out_alone(
             call = None;
         }
         let record = async |entry: &Entry| audit::record_repair(aws, &case.table, entry, user, verb.name()).await;
-        let reason = entry.message.reason;
-        let needs = |call: &PendingCall, advice| call.advice(reason, aws.database.now()) == advice;
+        let advice = call.as_ref().map(|(_, call)| call.advice(entry.message.reason, aws.database.now()));
         match (verb, call) {
             (Verb::Discard, Some((calls, call))) => {
                 record(&entry).await?;
@@ -270,11 +269,8 @@ async fn carry_out_alone(
                 quarantine.remove(&entry, deadline).await?;
                 Ok(Outcome::Done)
             }
-            (_, Some((_, call))) if needs(&call, Advice::AskProvider) => Err(Failure::Failed(
+            _ if advice == Some(Advice::AskProvider) => Err(Failure::Failed(
                 "the call may have been carried out; ask the provider, then use: oncebox quarantine resolve".into(),
-            )),
-            (_, Some((_, call))) if needs(&call, Advice::Discard) => Err(Failure::Failed(
-                "the event was discarded after its call was started, so this copy can only be discarded too".into(),
             )),
             (Verb::Redrive | Verb::Reroute, _) => {
                 if verb == Verb::Reroute {

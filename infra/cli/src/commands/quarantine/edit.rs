@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use oncebox::event::MessageAttribute;
-use oncebox::operations::Quarantine;
+use oncebox::operations::{CallState, PendingCall, PendingCalls, Quarantine};
 use oncebox::quarantine::QuarantinedMessage;
 use oncebox::time::Deadline;
 use serde::de::IgnoredAny;
@@ -87,8 +87,17 @@ pub(crate) async fn edit(
     if is_same_body && message.attributes == entry.message.attributes {
         return Err(Failure::Usage("the body is the same as before, so nothing was done".into()));
     }
-    if !is_same_body {
-        check_call(aws, system, operator, &entry.message, &message.body, summary.has_several_events()).await?;
+    let lost_call = if is_same_body { None } else { lost_call(aws, system, &entry.message, &message.body).await? };
+    if let Some((_, call)) = &lost_call {
+        let problem = format!("{} may have carried out the call of the event that failed", call.provider);
+        if !summary.has_several_events() || call.state(aws.database.now()) == CallState::InProgress {
+            let trace = command("trace", &arguments.event, &system.scope);
+            return Err(Failure::Usage(format!(
+                "{problem}, so its id and data cannot be edited; see what to do with: {trace}"
+            )));
+        }
+        operator
+            .tell(&format!("{problem}; this edit discards that event, so the new body must not have it under any id"));
     }
     let question = if is_same_body {
         "Change the attributes of the message in quarantine?".to_owned()
@@ -106,30 +115,24 @@ pub(crate) async fn edit(
     audit::record_repair(aws, table, &entry, &aws.user().await?, "edit").await?;
     let deadline = Deadline::after(aws.database.now(), TIMEOUT);
     quarantine.replace(&entry, &message, deadline).await?;
+    if let Some((calls, call)) = lost_call {
+        calls.discard_call(&call, deadline).await.map_err(Failure::of("discard the call of the removed event"))?;
+    }
     Ok(Done { done: 1, ..done })
 }
 
-/// Refuses a body that would lose the event's call: another id would call again, and other data could not continue.
-async fn check_call(
+/// Returns the call of a message, unless `body` is known to be the same event. With another id, the event would call again,
+/// and with other data, it could not continue its call.
+async fn lost_call(
     aws: &Aws,
     system: &System,
-    operator: &dyn Operator,
     message: &QuarantinedMessage,
     body: &str,
-    has_several_events: bool,
-) -> Result<(), Failure> {
-    let Some((calls, call)) = pending_call(aws, system, message).await? else { return Ok(()) };
+) -> Result<Option<(PendingCalls, PendingCall)>, Failure> {
+    let Some((calls, call)) = pending_call(aws, system, message).await? else { return Ok(None) };
     let edited = calls.find(&QuarantinedMessage::new(&message.owner, message.reason, "", body)).await;
-    if edited.is_ok_and(|found| found.idempotency_key == call.idempotency_key) {
-        return Ok(());
-    }
-    let problem = format!("{} may have carried out the call of the event that failed", call.provider);
-    if has_several_events {
-        operator.tell(&format!("warning: {problem}; keep or remove that event, because another id would call again"));
-        return Ok(());
-    }
-    let trace = command("trace", message.event_key.as_ref().unwrap_or(&message.message_id), &system.scope);
-    Err(Failure::Usage(format!("{problem}, so its id and data cannot be edited; see what to do with: {trace}")))
+    let is_kept = edited.is_ok_and(|found| found.idempotency_key == call.idempotency_key);
+    Ok((!is_kept).then_some((calls, call)))
 }
 
 /// Returns line and column of the mistake in a body that seems meant as JSON. A decoder can also accept other text.

@@ -16,6 +16,7 @@ use crate::wording::time;
 
 /// How long after its record an edit can be stored.
 const EDIT_MILLIS: i64 = 60_000;
+const EDITED: &str = "edited, not yet redriven";
 
 #[derive(Debug, Default)]
 pub(super) struct Stored {
@@ -24,6 +25,8 @@ pub(super) struct Stored {
     pub(super) key: Option<String>,
     pub(super) event_type: String,
     pub(super) aggregate_id: String,
+    /// Whether a message in quarantine has other events too.
+    has_several_events: bool,
 }
 
 /// Reads the tables of one function.
@@ -99,6 +102,7 @@ impl Tables<'_> {
         for entry in &entries {
             stored.event_type.clone_from(&entry.event_type);
             stored.aggregate_id.clone_from(&entry.aggregate_id);
+            stored.has_several_events |= entry.has_several_events();
             stored.steps.push(Step { next: self.repair(entry), ..quarantined(entry) });
         }
         let mut failures: BTreeSet<i64> = entries.iter().map(|entry| entry.last_failed_at).collect();
@@ -126,7 +130,7 @@ impl Tables<'_> {
         for step in stored.steps.iter_mut().filter(|step| step.what == What::Quarantined) {
             if step.at.is_some_and(|at| is_edit(last_repair, at, &step.detail)) {
                 let reason = step.detail.split(':').next().unwrap_or_default();
-                step.detail = format!("{reason}: edited, not yet redriven");
+                step.detail = format!("{reason}: {EDITED}");
                 step.next = vec!["send the edited message back:".into(), self.command("redrive", "")];
             }
         }
@@ -154,7 +158,8 @@ impl Tables<'_> {
             };
             let advice = call.advice(reason, now);
             step.needs_resolution = advice == Advice::AskProvider;
-            if let Some(next) = self.advise(&call, advice) {
+            let is_removed = advice == Advice::Discard && stored.has_several_events && step.detail.ends_with(EDITED);
+            if let Some(next) = self.advise(&call, advice, stored.has_several_events).filter(|_| !is_removed) {
                 step.next = next;
             }
         }
@@ -162,8 +167,8 @@ impl Tables<'_> {
     }
 
     /// Returns how to follow the advice about a call, or `None` if the message is repaired like any other.
-    fn advise(&self, call: &PendingCall, advice: Advice) -> Option<Vec<String>> {
-        let [redrive, discard] = ["redrive", "discard"].map(|action| self.command(action, ""));
+    fn advise(&self, call: &PendingCall, advice: Advice, has_several_events: bool) -> Option<Vec<String>> {
+        let [edit, redrive, discard] = ["edit", "redrive", "discard"].map(|action| self.command(action, ""));
         Some(match advice {
             Advice::Wait => {
                 vec![format!("a delivery can be sending the request until {}; look again then", time(call.lease_until))]
@@ -172,6 +177,17 @@ impl Tables<'_> {
                 question(call),
                 self.command("resolve", " --executed --status 200") + "   # it did, and responded with this status",
                 self.command("resolve", " --not-executed") + "   # it did not, so send it",
+            ],
+            Advice::RedriveOrDiscard if has_several_events => vec![
+                "the call was carried out, but its effects are missing; fix the cause, or correct the data yourself:"
+                    .into(),
+                edit + "   # only if you have corrected the data: remove this event from its message",
+                redrive + "   # then",
+            ],
+            Advice::Discard if has_several_events => vec![
+                "this event was discarded, so remove it from its message, and send the other events back:".into(),
+                edit + "   # first",
+                redrive + "   # then",
             ],
             Advice::RedriveOrDiscard => vec![
                 "the call was carried out, but its effects are missing:".into(),
