@@ -2,7 +2,7 @@
 
 use aws_sdk_dynamodb::types::Update;
 use oncebox::consumer::Consumer;
-use oncebox::decode::{self, Decoder, attribute, base64, constant, pointer};
+use oncebox::decode::{self, Decoder, attribute, base64, constant, pointer, sns};
 use oncebox::effect::Effects;
 use oncebox::event::{Envelope, Message};
 use oncebox_testing::{Given, SqsMessage, number, text};
@@ -85,18 +85,19 @@ fn a_stream_through_a_pipe() {
 fn messaging_libraries() {
     let mass_transit = decode::json("/shop")
         .id("/messageId")
-        .event_type("/messageType/0")
+        .event_type("/messageType")
         .time("/sentTime")
         .data("/message");
     let n_service_bus = decode::json("/shop")
         .id("/Headers/NServiceBus.MessageId")
-        .event_type(pointer("/Headers/NServiceBus.EnclosedMessageTypes").before(",").before(";"))
+        .event_type(pointer("/Headers/NServiceBus.EnclosedMessageTypes").split(";").before(","))
         .data(base64("/Body"));
     let spring = decode::json("/shop").id("/paymentId").event_type(attribute("JavaType"));
+    let just_saying = decode::json("/shop").id("/Id").event_type(sns("Subject"));
 
-    check(mass_transit, "urn:message:Shop:Paid", |attempt| {
+    check(mass_transit, "urn:message:Shop:IPaid", |attempt| {
         message(&json!({
-            "messageId": "e-1", "messageType": ["urn:message:Shop:Paid", "urn:message:Shop:IEvent"],
+            "messageId": "e-1", "messageType": ["urn:message:Shop:Paid", "urn:message:Shop:IPaid"],
             "message": {"amount": 250}, "sentTime": TIME, "host": {"processId": attempt},
         }))
     });
@@ -114,6 +115,12 @@ fn messaging_libraries() {
     check(unwrapped, "Shop.Paid", |attempt| {
         message(&json!({"amount": 250}))
             .attribute("NServiceBus.AmazonSQS.Headers", &headers(attempt).to_string())
+    });
+    check(just_saying, "Paid", |attempt| {
+        message(&json!({
+            "Type": "Notification", "TopicArn": "arn:aws:sns:::paid", "MessageId": attempt.to_string(),
+            "Subject": "Paid", "Message": r#"{"Id":"e-1","amount":250}"#,
+        }))
     });
     check(spring, "com.shop.Paid", |_| {
         message(&json!({"paymentId": "e-1", "amount": 250})).attribute("JavaType", "com.shop.Paid")

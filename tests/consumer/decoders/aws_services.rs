@@ -56,8 +56,8 @@ fn a_retry_of_put_events_is_a_duplicate_if_the_handler_takes_the_whole_event() {
 #[test]
 fn only_aws_services_are_identified_by_the_id_of_event_bridge() {
     let event = |bus_id, source| message(&on_event_bus(bus_id, source, &plain("", Pay)));
-    for decoder in [decode::event_bridge(), decode::event_bridge().id("/detail/eventId")] {
-        decoding([decoder])
+    for own in [None, Some(decode::event_bridge().id("/detail/eventId"))] {
+        decoding(own.into_iter().chain([decode::event_bridge()]))
             .when_batch([event("1", "aws.ec2"), event("1", "aws.ec2").in_notification(), event("2", "aws.ec2")])
             .then_verdicts(["applied", "duplicate", "applied"])
             .when_batch([event("3", "shop"), event("4", "aws.partner/stripe.com/ed_1")])

@@ -32,7 +32,7 @@ pub(super) struct World {
     pub(super) database: Database,
     pub(super) transport: ScriptedTransport,
     pub(super) has_inbox: bool,
-    kind: Kind,
+    pub(super) kind: Kind,
 }
 
 impl World {

@@ -1,8 +1,10 @@
 //! Messages that are not CloudEvents.
 
 mod aws_services;
+mod bus_copies;
 mod deployments;
 mod forms;
+mod libraries;
 mod plain_json;
 mod random;
 mod repair;

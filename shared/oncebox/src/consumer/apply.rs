@@ -60,6 +60,9 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
     /// Runs the event's handler and commits what it returns.
     pub(super) async fn apply(&self, delivery: &Delivery<'_>) -> Verdict {
         match self.prepare_handler(delivery) {
+            Ok(handler) if delivery.event.origin.bus_copy.is_some() => {
+                Box::pin(self.committer.as_first_copy(delivery, self.run_handler(handler.as_ref(), delivery))).await
+            }
             Ok(handler) => self.run_handler(handler.as_ref(), delivery).await,
             Err(Verdict::Unhandled) => self.advance_unhandled(delivery).await,
             Err(verdict) => self.unless_applied(verdict, delivery).await,

@@ -114,6 +114,9 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
             Err(Verdict::Unhandled) => return self.dry_run_unhandled(&delivery).await,
             handler => handler,
         };
+        if let Err(verdict) = committer.find_first_copy(&delivery).await {
+            return verdict;
+        }
         // Before a delivery quarantines an event, it looks into the inbox too, so an applied event is never too old.
         match committer.find_in_inbox(&event, delivery.now).await {
             Ok(Some(verdict)) => return verdict,

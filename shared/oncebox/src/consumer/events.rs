@@ -15,7 +15,8 @@ impl<S> Processor<S> {
         let Some(body) = &record.body else { return vec![Err(Malformed::NoBody)] };
         let decode = || {
             let has_handler = |event_type: &str| self.handlers.contains_key(event_type);
-            let mut events = self.decoders.decode(body, record.message_attributes, &has_handler);
+            let mut events =
+                self.decoders.decode(body, record.message_attributes, || record.sqs_fields(), &has_handler);
             for event in events.iter_mut().flatten() {
                 self.read_data_in_string(event);
             }

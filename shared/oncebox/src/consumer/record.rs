@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde::de::MapAccess;
 use serde_json::value::RawValue;
 
+use crate::decode::SqsFields;
 use crate::json::{self, FromFields, Lenient};
 use crate::lambda::InvocationError;
 use crate::telemetry::redacted_message;
@@ -38,6 +39,8 @@ pub(super) struct SystemAttributes<'a> {
     /// `ApproximateFirstReceiveTimestamp`: epoch milliseconds of its first delivery.
     first_received_at: Option<i64>,
     pub(super) message_group: Option<Cow<'a, str>>,
+    deduplication_id: Option<Cow<'a, str>>,
+    sender_id: Option<Cow<'a, str>>,
 }
 
 impl<'de: 'a, 'a> FromFields<'de> for Record<'a> {
@@ -67,6 +70,8 @@ impl<'de: 'a, 'a> FromFields<'de> for SystemAttributes<'a> {
             "ApproximateReceiveCount" => self.receive_count = read_count(fields.next_value()?),
             "SentTimestamp" => self.sent_at = read_millis(fields.next_value()?),
             "ApproximateFirstReceiveTimestamp" => self.first_received_at = read_millis(fields.next_value()?),
+            "MessageDeduplicationId" => self.deduplication_id = json::next_text(fields)?,
+            "SenderId" => self.sender_id = json::next_text(fields)?,
             "MessageGroupId" => self.message_group = json::next_text(fields)?.filter(|id| !id.is_empty()),
             _ => return Ok(false),
         }
@@ -88,6 +93,13 @@ impl Record<'_> {
     /// Returns how long the message has been in the queue, or zero if that is unknown.
     pub(super) fn queued_for(&self, now: Timestamp) -> Duration {
         since(self.attributes.sent_at, now)
+    }
+
+    /// Returns what decoders can name with `decode::sqs`.
+    pub(super) fn sqs_fields(&self) -> SqsFields {
+        let SystemAttributes { message_group, deduplication_id, sender_id, sent_at, .. } = &self.attributes;
+        let text = |value: &Option<Cow<'_, str>>| value.as_deref().map(str::to_owned);
+        [text(message_group), text(deduplication_id), text(sender_id), sent_at.map(|millis| millis.to_string())]
     }
 
     /// Returns the group whose order must be kept, or `None` on a standard queue, where message groups (fair queues)

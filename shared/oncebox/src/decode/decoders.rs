@@ -6,7 +6,8 @@ use std::sync::Arc;
 use serde::de::IgnoredAny;
 
 use super::json::{HasHandler, Json, Reading};
-use super::message::RawMessage;
+use super::message::{RawMessage, SqsFields};
+use super::references;
 use super::s3::{event as s3_event, records as s3_records};
 use crate::event::body::event_bus_detail;
 use crate::event::{Envelope, Malformed, lenient, parse_attributes};
@@ -41,7 +42,8 @@ pub fn s3() -> Decoder {
 /// Decodes messages with your function, which returns their events as an `Option`, an array or a `Vec`.
 ///
 /// If it returns no event or an error, the next decoder gets the message, and after the last one it is quarantined. The
-/// function must return the same events for every copy of a message, and its errors must not contain payload.
+/// function must return the same events for every copy of a message, and its errors must not contain payload. It also
+/// receives the pointers to S3 that extended clients send, which other decoders refuse.
 ///
 /// # Examples
 /// ```
@@ -112,6 +114,13 @@ fn identified(mut event: Envelope) -> Result<Arc<Envelope>, Malformed> {
     }
 }
 
+fn with_content(event: Envelope, has_handler: HasHandler<'_>) -> Result<Arc<Envelope>, Malformed> {
+    match references::in_cloud_event(&event).filter(|_| has_handler(&event.event_type)) {
+        Some(problem) => Err(Malformed::Explained(problem)),
+        None => Ok(Arc::new(event)),
+    }
+}
+
 /// The decoders of a consumer, in the order in which they were added.
 #[derive(Debug, Default)]
 pub(crate) struct Decoders(pub(crate) Vec<Decoder>);
@@ -134,14 +143,20 @@ impl Decoders {
     }
 
     /// Returns the events of a message, whose `attributes` are the JSON that Lambda delivers.
-    pub(crate) fn decode(&self, body: &str, attributes: &str, has_handler: HasHandler<'_>) -> Events {
-        let message = || RawMessage::new(body, parse_attributes(attributes));
+    pub(crate) fn decode(
+        &self,
+        body: &str,
+        attributes: &str,
+        sqs: impl Fn() -> SqsFields,
+        has_handler: HasHandler<'_>,
+    ) -> Events {
+        let message = || RawMessage::new(body, parse_attributes(attributes), sqs());
         match Envelope::from_message_body(body) {
             Err(problem) if problem.is_other_format() => self.decode_other(&message(), &problem, has_handler),
             cloud_event => {
                 let mut claiming = self.0.iter().filter(|decoder| decoder.has_conditions());
                 let claimed = claiming.find_map(|decoder| decoder.read(&message(), has_handler).ok());
-                claimed.unwrap_or_else(|| vec![cloud_event.map(Arc::new)])
+                claimed.unwrap_or_else(|| vec![cloud_event.and_then(|event| with_content(event, has_handler))])
             }
         }
     }
@@ -168,11 +183,10 @@ impl Decoders {
 /// Says what a message is that no decoder took, and what to do.
 fn describe(message: &RawMessage<'_>, has_decoders: bool) -> Option<String> {
     let body = message.body();
-    let description = if body.trim().is_empty() {
+    let description = if references::is_s3_pointer(message) {
+        &references::s3_pointer_problem("body")
+    } else if body.trim().is_empty() {
         "the body is empty"
-    } else if message.is_s3_pointer() {
-        "the body is a pointer to S3 from an extended client, which the consumer does not follow; send an event that has its own \
-         id and the object's key"
     } else if event_bus_detail(body).is_some() {
         "the body is an EventBridge event, for a decoder such as decode::event_bridge().id(\"/detail/…\")"
     } else if s3_records(body).is_some() {

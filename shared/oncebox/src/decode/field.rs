@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::message::RawMessage;
+use super::message::{RawMessage, SNS_FIELDS, SQS_FIELDS};
 use crate::event::{escape_hash_sign, lenient};
 use crate::json;
 
@@ -28,10 +28,13 @@ pub struct Field(Place);
 enum Place {
     Pointer(String),
     Attribute(String),
+    Sns(String),
+    Sqs(String),
     Constant(String),
     Inside(Box<Field>, String),
     Base64(Box<Field>),
     Before(Box<Field>, String),
+    Split(Box<Field>, String),
     Joined(Vec<Field>),
 }
 
@@ -44,6 +47,21 @@ pub fn pointer(pointer: impl Into<String>) -> Field {
 /// Selects a message attribute of SQS or SNS.
 pub fn attribute(name: impl Into<String>) -> Field {
     Field(Place::Attribute(name.into()))
+}
+
+/// Selects `Subject`, `TopicArn`, `MessageId` or `Timestamp` of the SNS notification around the message. A subscription
+/// with raw message delivery sends none of them.
+///
+/// A producer that publishes again gets a new `MessageId`, so use it as the id only if the message has none.
+pub fn sns(name: impl Into<String>) -> Field {
+    Field(Place::Sns(name.into()))
+}
+
+/// Selects `MessageGroupId`, `MessageDeduplicationId`, `SenderId` or `SentTimestamp` of SQS.
+///
+/// A redrive changes all but `MessageGroupId`, so the others can only be a time or an extension.
+pub fn sqs(name: impl Into<String>) -> Field {
+    Field(Place::Sqs(name.into()))
 }
 
 /// Gives every message the same value.
@@ -67,9 +85,14 @@ impl Field {
         Self(Place::Inside(Box::new(self), pointer.into()))
     }
 
-    /// Selects the text before the first `separator`, or all of it if there is none.
+    /// Selects the text before the first `separator`, or all of it if there is none. In a list, it shortens each text.
     pub fn before(self, separator: impl Into<String>) -> Self {
         Self(Place::Before(Box::new(self), separator.into()))
+    }
+
+    /// Splits a text into a list, such as that of several [types](super::Json::event_type).
+    pub fn split(self, separator: impl Into<String>) -> Self {
+        Self(Place::Split(Box::new(self), separator.into()))
     }
 
     /// Returns the value, where `root` is the JSON at which pointers start.
@@ -78,6 +101,8 @@ impl Field {
         match &self.0 {
             Place::Pointer(pointer) => follow(root, pointer),
             Place::Attribute(name) => string(message.attribute(name)?),
+            Place::Sns(name) => string(message.sns(name)?),
+            Place::Sqs(name) => string(message.sqs(name)?),
             Place::Constant(value) => string(value),
             Place::Inside(field, pointer) => follow(&field.value(root, message)?, pointer),
             Place::Base64(field) => {
@@ -85,7 +110,18 @@ impl Field {
                 let json = lenient::json(&text).filter(|json| json.get().starts_with(['{', '[']));
                 json.map(ToOwned::to_owned).or_else(|| string(&text))
             }
-            Place::Before(field, separator) => string(field.text(root, message)?.split(separator.as_str()).next()?),
+            Place::Before(field, separator) => {
+                let start = |text: &str| text.split(separator.as_str()).next().unwrap_or_default().to_owned();
+                let value = field.value(root, message)?;
+                match lenient::text(&value) {
+                    Some(text) => string(&start(&text)),
+                    None => to_raw_value(&list(value.get())?.iter().map(|text| start(text)).collect::<Vec<_>>()).ok(),
+                }
+            }
+            Place::Split(field, separator) => {
+                let text = field.text(root, message)?;
+                to_raw_value(&text.split(separator.as_str()).map(str::trim).collect::<Vec<_>>()).ok()
+            }
             Place::Joined(fields) => {
                 let parts = fields.iter().map(|field| Some(escape_hash_sign(&field.text(root, message)?).into_owned()));
                 string(&parts.collect::<Option<Vec<_>>>()?.join("#"))
@@ -97,6 +133,39 @@ impl Field {
     pub(super) fn text(&self, root: &RawValue, message: &RawMessage<'_>) -> Option<String> {
         let text = lenient::text(&self.value(root, message)?)?.into_owned();
         (!text.trim().is_empty()).then_some(text)
+    }
+
+    /// Returns the texts of a list, which can be inside a string, or else the one [`text`](Self::text).
+    pub(super) fn texts(&self, root: &RawValue, message: &RawMessage<'_>) -> Vec<String> {
+        let text = self.text(root, message);
+        let listed = match &text {
+            Some(text) => list(text),
+            None => self.value(root, message).and_then(|value| list(value.get())),
+        };
+        listed.unwrap_or_else(|| Vec::from_iter(text))
+    }
+
+    /// Says why the field has no value, if the reason is not that the message lacks it.
+    pub(super) fn why_missing(&self, root: &RawValue, message: &RawMessage<'_>) -> Option<String> {
+        let is_missing = |field: &Self| field.text(root, message).is_none();
+        self.places().into_iter().find_map(|place| match place {
+            Place::Pointer(pointer) if follow(root, pointer).is_none() => {
+                let name = pointer.strip_prefix('/')?;
+                if message.sns(name).is_some() {
+                    return Some(format!("pointers start inside the SNS notification, so use decode::sns({name:?})"));
+                }
+                follow(lenient::json(message.body())?, pointer)?;
+                Some("pointers start at the detail of the EventBridge event, so use decode::event_bridge()".to_owned())
+            }
+            Place::Sns(_) if !message.is_in_notification() => {
+                Some("the message is not in an SNS notification; turn off raw message delivery".to_owned())
+            }
+            Place::Base64(field) if lenient::base64_text(&field.text(root, message)?).is_none() => {
+                Some(format!("{field} is not base64 of UTF-8 text; read compressed data with decode::with"))
+            }
+            Place::Joined(fields) => Some(format!("{} is missing", fields.iter().find(|field| is_missing(field))?)),
+            _ => None,
+        })
     }
 
     /// Returns the value like [`text`](Self::text), and a boolean, a list or an object as JSON.
@@ -119,6 +188,9 @@ impl Field {
         let parts = self.places().into_iter().map(|place| match place {
             Place::Pointer(pointer) => pointer.clone(),
             Place::Attribute(name) => format!("attribute {name}"),
+            Place::Sns(name) => format!("sns {name}"),
+            Place::Sqs(name) => format!("sqs {name}"),
+            Place::Split(_, separator) => format!("split {separator}"),
             Place::Constant(value) => format!("constant {value}"),
             Place::Inside(_, pointer) => format!("at {pointer}"),
             Place::Base64(_) => "base64".to_owned(),
@@ -133,7 +205,22 @@ impl Field {
     }
 
     pub(super) fn is_constant(&self) -> bool {
-        !self.places().iter().any(|place| matches!(place, Place::Pointer(_) | Place::Attribute(_)))
+        !self
+            .places()
+            .iter()
+            .any(|place| matches!(place, Place::Pointer(_) | Place::Attribute(_) | Place::Sns(_) | Place::Sqs(_)))
+    }
+
+    pub(super) fn is_attribute(&self) -> bool {
+        matches!(self.0, Place::Attribute(_))
+    }
+
+    /// Returns the name of an attribute of SQS that has another value after a redrive.
+    pub(super) fn changed_by_redrive(&self) -> Option<&str> {
+        self.places().into_iter().find_map(|place| match place {
+            Place::Sqs(name) if name != SQS_FIELDS[0] => Some(name.as_str()),
+            _ => None,
+        })
     }
 
     /// Returns whether a pointer names the `detail` of an EventBridge event itself.
@@ -141,24 +228,46 @@ impl Field {
         self.places().iter().any(|place| matches!(place, Place::Pointer(pointer) if pointer.starts_with("/detail/")))
     }
 
-    pub(super) fn invalid_pointer(&self) -> Option<&str> {
-        let mut pointers = self.places().into_iter().filter_map(|place| match place {
-            Place::Pointer(pointer) | Place::Inside(_, pointer) => Some(pointer.as_str()),
+    /// Returns why no message could have this field.
+    pub(super) fn problem(&self) -> Option<String> {
+        let unknown = |service: &str, name: &str, known: [&str; 4]| {
+            (!known.contains(&name)).then(|| {
+                format!(
+                    "names decode::{service}({name:?}), but only {known:?} exist; for others, use decode::attribute"
+                )
+            })
+        };
+        self.places().into_iter().find_map(|place| match place {
+            Place::Pointer(text) | Place::Inside(_, text) if !text.is_empty() && !text.starts_with('/') => Some(format!(
+                "has the JSON pointer {text:?}, which must begin with '/', as in \"/order/id\"; for other places, use \
+                 decode::attribute or decode::constant"
+            )),
+            Place::Sns(name) => unknown("sns", name, SNS_FIELDS),
+            Place::Sqs(name) => unknown("sqs", name, SQS_FIELDS),
             _ => None,
-        });
-        pointers.find(|pointer| !pointer.is_empty() && !pointer.starts_with('/'))
+        })
     }
 
     /// Returns this place and all that it is made of.
     fn places(&self) -> Vec<&Place> {
         let mut places = match &self.0 {
-            Place::Pointer(_) | Place::Attribute(_) | Place::Constant(_) => Vec::new(),
-            Place::Inside(field, _) | Place::Base64(field) | Place::Before(field, _) => field.places(),
+            Place::Pointer(_) | Place::Attribute(_) | Place::Sns(_) | Place::Sqs(_) | Place::Constant(_) => Vec::new(),
+            Place::Inside(field, _) | Place::Base64(field) | Place::Before(field, _) | Place::Split(field, _) => {
+                field.places()
+            }
             Place::Joined(fields) => fields.iter().flat_map(Self::places).collect(),
         };
         places.push(&self.0);
         places
     }
+}
+
+/// Returns the strings and numbers of a JSON array that are not blank.
+fn list(json: &str) -> Option<Vec<String>> {
+    let values: Vec<&RawValue> = serde_json::from_str(json).ok()?;
+    Some(
+        values.into_iter().filter_map(lenient::text).filter(|text| !text.trim().is_empty()).map(String::from).collect(),
+    )
 }
 
 /// Follows a JSON pointer without building a tree, so that numbers keep their digits and nesting needs no stack.
@@ -193,10 +302,12 @@ impl fmt::Display for Field {
             Place::Pointer(pointer) if pointer.is_empty() => f.write_str("the body"),
             Place::Pointer(pointer) => f.write_str(pointer),
             Place::Attribute(name) => write!(f, "the message attribute {name:?}"),
+            Place::Sns(name) => write!(f, "the {name} of the SNS notification"),
+            Place::Sqs(name) => write!(f, "the {name} of SQS"),
             Place::Constant(value) => write!(f, "{value:?}"),
             Place::Inside(field, pointer) => write!(f, "{pointer} of {field}"),
             Place::Base64(field) => write!(f, "{field} (base64)"),
-            Place::Before(field, _) => write!(f, "{field}"),
+            Place::Before(field, _) | Place::Split(field, _) => write!(f, "{field}"),
             Place::Joined(fields) => f.write_str(&fields.iter().map(Self::to_string).collect::<Vec<_>>().join(" and ")),
         }
     }

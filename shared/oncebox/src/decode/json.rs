@@ -1,15 +1,19 @@
 //! The decoder that takes each attribute of an event from a [`Field`].
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::field::{Field, attribute, constant, pointer};
+use super::field::{Field, constant, pointer};
 use super::message::RawMessage;
+use super::references;
+use super::services::lasting_id;
 use crate::event::body::event_bus_detail;
 use crate::event::extensions::is_valid_name;
-use crate::event::{Envelope, Origin, lenient};
+use crate::event::{BusCopy, Envelope, Origin, lenient};
 
 /// A decoder for JSON, which [`json()`] and [`event_bridge`] create.
 #[derive(Debug, Clone)]
@@ -25,8 +29,10 @@ pub struct Json {
     time: Option<Field>,
     sequence: Option<Field>,
     schema_version: Option<Field>,
-    traceparent: Field,
+    traceparent: Option<Field>,
     extensions: Vec<(String, Field)>,
+    /// The optional fields that a message has lacked, each of which is logged once.
+    reported: Arc<Mutex<BTreeSet<String>>>,
 }
 
 /// Returns whether the consumer has a handler for an event type. Other types need no data.
@@ -57,15 +63,17 @@ pub fn json(source: impl Into<String>) -> Json {
         time: None,
         sequence: None,
         schema_version: None,
-        traceparent: attribute("traceparent"),
+        traceparent: None,
         extensions: Vec::new(),
+        reported: Arc::default(),
     }
 }
 
 /// Decodes EventBridge events, with their `source` and `time`, `detail-type` as type and `detail` as data.
 ///
-/// Events of AWS services are identified by EventBridge's `id`. For all others, name an [`id`](Json::id) such as
-/// `/detail/paymentId`, because a producer that retries `PutEvents` gets a new `id` from EventBridge.
+/// Name the producer's [`id`](Json::id), such as `/detail/paymentId`, because EventBridge's own `id` changes when a producer
+/// retries `PutEvents`. A decoder without one takes only the events of AWS services. It recognises a copy from another
+/// Region, which also has a new `id`, for the services that `docs/messages.md` lists.
 pub fn event_bridge() -> Json {
     let decoder = json("").source("/source").event_type("/detail-type").time("/time").data("/detail");
     Json { is_event_bridge: true, ..decoder }
@@ -78,6 +86,8 @@ impl Json {
     }
 
     /// Sets where the type is, which selects the handler. Use [`constant`] if all messages have one type.
+    ///
+    /// If the field is a list, the first type that has a handler counts.
     pub fn event_type(self, field: impl Into<Field>) -> Self {
         Self { event_type: Some(field.into()), ..self }
     }
@@ -118,11 +128,12 @@ impl Json {
 
     /// Sets where the W3C trace context is (default: the message attribute `traceparent`).
     pub fn traceparent(self, field: impl Into<Field>) -> Self {
-        Self { traceparent: field.into(), ..self }
+        Self { traceparent: Some(field.into()), ..self }
     }
 
     /// Sets where an [extension](crate::event::Message::extension) such as a tenant is. A message can lack it.
     /// Emitted events inherit it only if `name` has just lower-case letters and digits, as CloudEvents demands.
+    /// If the field is a message attribute, they send it as one.
     pub fn extension(mut self, name: impl Into<String>, field: impl Into<Field>) -> Self {
         self.extensions.push((name.into(), field.into()));
         self
@@ -147,13 +158,17 @@ impl Json {
     /// Returns why the decoder could not work.
     pub(super) fn problem(&self) -> Option<String> {
         let optional = [&self.id, &self.event_type, &self.subject, &self.time, &self.sequence, &self.schema_version];
-        let fields = optional.into_iter().flatten().chain([&self.source, &self.data, &self.traceparent]);
+        let fields = optional.into_iter().chain([&self.traceparent]).flatten().chain([&self.source, &self.data]);
         let fields = fields.chain(self.extensions.iter().map(|(_, field)| field));
-        let mut fields = fields.chain(self.conditions.iter().map(|(field, _)| field));
-        let problem = if let Some(text) = fields.find_map(Field::invalid_pointer) {
+        let conditions = || self.conditions.iter().map(|(field, _)| field);
+        let lasting = [&self.id, &self.event_type, &self.subject, &self.sequence, &self.schema_version];
+        let mut lasting = lasting.into_iter().flatten().chain([&self.source, &self.data]).chain(conditions());
+        let problem = if let Some(problem) = fields.chain(conditions()).find_map(Field::problem) {
+            &problem.clone()
+        } else if let Some(name) = lasting.find_map(Field::changed_by_redrive) {
             &format!(
-                "has the JSON pointer {text:?}, which must begin with '/', as in \"/order/id\"; for other places, use \
-                 decode::attribute or decode::constant"
+                "depends on the {name} of SQS, which a redrive changes, so the event could be applied twice; let the \
+                 producer send the value in the body or in a message attribute"
             )
         } else if self.source.is_blank() {
             "has an empty source; name the producer, as in decode::json(\"/payments\")"
@@ -181,9 +196,10 @@ impl Json {
             value.is_some_and(|value| lenient::text(&value).as_deref().unwrap_or(value.get()) == expected)
         };
         if let Some((field, value)) = self.conditions.iter().find(|(field, value)| !has(field, value)) {
-            return Reading::Other(named(format!("needs {value:?} in {field}")));
+            return Reading::Other(named(format!("needs {value:?} in {}", place(field, &root, message))));
         }
-        match self.identify(&root, message).map(|event| self.complete(event, &root, message, has_handler)) {
+        match self.identify(&root, message, has_handler).map(|event| self.complete(event, &root, message, has_handler))
+        {
             Ok(Ok(event)) => Reading::Event(Box::new(event)),
             Err(problem) if !self.has_conditions() => Reading::Other(named(problem)),
             Err(problem) | Ok(Err(problem)) => Reading::Invalid(named(problem)),
@@ -197,7 +213,7 @@ impl Json {
         match event_bus_detail(body) {
             // Otherwise `/id` would find EventBridge's id instead of the producer's.
             Some(detail) if !reads_wrapper => Some(Cow::Borrowed(detail)),
-            None if self.is_event_bridge || message.is_s3_pointer() => None,
+            None if self.is_event_bridge || references::is_s3_pointer(message) => None,
             _ => match lenient::json(body) {
                 Some(json) => Some(Cow::Borrowed(json)),
                 None if body.trim_start_matches(['[', ' ', '\t', '\r', '\n']).starts_with('{') => None,
@@ -207,24 +223,65 @@ impl Json {
     }
 
     /// Reads source, id and type.
-    fn identify(&self, root: &RawValue, message: &RawMessage<'_>) -> Result<Envelope, String> {
-        let required = |name: &str, field: &Field| {
-            field.text(root, message).ok_or_else(|| format!("found no {name} (a string or a number) in {field}"))
-        };
+    fn identify(
+        &self,
+        root: &RawValue,
+        message: &RawMessage<'_>,
+        has_handler: HasHandler<'_>,
+    ) -> Result<Envelope, String> {
+        let missing =
+            |name: &str, field| format!("found no {name} (a string or a number) in {}", place(field, root, message));
+        let required = |name: &str, field| Field::text(field, root, message).ok_or_else(|| missing(name, field));
         let source = required("source", &self.source)?;
+        let type_field = self.event_type.as_ref().ok_or("has no event type")?;
+        let types = type_field.texts(root, message);
+        let handled = types.iter().find(|name| has_handler(name));
+
         // Partners have sources such as `aws.partner/stripe.com/…`, and retry like any other producer.
         let is_aws_service = self.is_event_bridge && source.starts_with("aws.") && !source.contains('/');
-        let id = match self.id.as_ref().map(|field| required("id", field)) {
-            None | Some(Err(_)) if is_aws_service => required("id", &pointer("/id"))?,
-            Some(id) => id?,
-            None => {
+        let bus_id = is_aws_service.then(|| pointer("/id").text(root, message)).flatten();
+        let lasting_id = is_aws_service.then(|| lasting_id(&source, root)).flatten();
+        let id = match (self.id.as_ref().map(|field| (field, required("id", field))), bus_id.clone()) {
+            (Some((_, Ok(id))), _) | (None, Some(id)) => id,
+            // Neither of these events can be applied twice.
+            (Some(_), Some(id)) if handled.is_none() => id,
+            (Some((field, Err(_))), Some(id)) if lasting_id.is_some() => {
+                self.report_missing("id", field, root, message);
+                id
+            }
+            (Some((_, Err(problem))), Some(_)) => {
+                return Err(format!(
+                    "{problem}; to identify such events by EventBridge's id, which differs in a copy from another \
+                     Region, add .decode(decode::event_bridge()) after it"
+                ));
+            }
+            (Some((_, Err(problem))), None) => return Err(problem),
+            (None, None) if is_aws_service => return Err("found no id (a string or a number) in /id".to_owned()),
+            (None, None) => {
                 return Err("needs the producer's id, because EventBridge's own id changes when a producer retries; \
                             say where it is with .id(\"/detail/…\")"
                     .to_owned());
             }
         };
-        let event_type = required("type", self.event_type.as_ref().ok_or("has no event type")?)?;
-        Ok(Envelope::with_raw_data(source, id, event_type, RawValue::NULL.to_owned()))
+
+        let first_type = types.first().ok_or_else(|| missing("type", type_field))?;
+        let event_type = handled.unwrap_or(first_type).clone();
+        let mut event = Envelope::with_raw_data(source, id, event_type, RawValue::NULL.to_owned());
+        event.origin.first_type = (*first_type != event.event_type).then(|| first_type.clone());
+        event.origin.bus_copy = lasting_id
+            .filter(|_| bus_id.as_ref() == Some(&event.id))
+            .map(|lasting_id| Box::new(BusCopy { lasting_id, first_key: OnceLock::new() }));
+        Ok(event)
+    }
+
+    /// Logs the first message that lacks a field, because a wrong pointer would otherwise have no effect at all.
+    fn report_missing(&self, name: &str, field: &Field, root: &RawValue, message: &RawMessage<'_>) {
+        if self.reported.lock().unwrap_or_else(PoisonError::into_inner).insert(format!("{name} {field}")) {
+            tracing::warn!(
+                problem = format!("{} found no {name} in {}", self.name(), place(field, root, message)),
+                "a message lacks a field that its decoder names; correct the decoder, unless such messages are expected"
+            );
+        }
     }
 
     /// Adds the data and the optional attributes.
@@ -235,31 +292,51 @@ impl Json {
         message: &RawMessage<'_>,
         has_handler: HasHandler<'_>,
     ) -> Result<Envelope, String> {
-        match self.data.value(root, message) {
+        let (data, is_handled) = (self.data.value(root, message), has_handler(&event.event_type));
+        if is_handled && let Some(problem) = references::in_message(data.as_deref(), root, message) {
+            return Err(format!("found that {problem}"));
+        }
+        match data {
             Some(data) => event.data = data,
-            None if has_handler(&event.event_type) => return Err(format!("found no data in {}", self.data)),
+            None if is_handled => return Err(format!("found no data in {}", place(&self.data, root, message))),
             None => {}
         }
-        event.aggregate_id = self.subject.as_ref().and_then(|field| field.text(root, message)).unwrap_or_default();
-        event.cause.traceparent = self.traceparent.text(root, message);
+        type Read = fn(&Field, &RawValue, &RawMessage<'_>) -> Option<String>;
+        let optional = |name: &str, field: &Field, read: Read| {
+            let value = read(field, root, message);
+            if value.is_none() && is_handled {
+                self.report_missing(name, field, root, message);
+            }
+            value
+        };
+        event.aggregate_id =
+            self.subject.as_ref().and_then(|field| optional("subject", field, Field::text)).unwrap_or_default();
+        event.cause.traceparent = match &self.traceparent {
+            Some(field) => optional("traceparent", field, Field::text),
+            None => message.attribute("traceparent").filter(|text| !text.trim().is_empty()).map(str::to_owned),
+        };
         for (name, field) in &self.extensions {
-            if let Some(value) = field.text_or_json(root, message) {
-                event.extensions.insert(name, value);
+            match optional("extension", field, Field::text_or_json) {
+                Some(value) if field.is_attribute() && is_valid_name(name) => {
+                    event.extensions.insert_attribute(name, value)
+                }
+                Some(value) => event.extensions.insert(name, value),
+                None => {}
             }
         }
-        let found = |field: &Option<Field>| field.as_ref()?.text_or_json(root, message);
+        let found = |name, field: &Option<Field>| optional(name, field.as_ref()?, Field::text_or_json);
         let invalid = |field: &Option<Field>, expected: &str| {
             format!("needs {expected} in {}", field.as_ref().map(Field::to_string).unwrap_or_default())
         };
-        if let Some(time) = found(&self.time) {
+        if let Some(time) = found("time", &self.time) {
             let time = lenient::time(&time).ok_or_else(|| invalid(&self.time, "an RFC 3339 or epoch time"))?;
             event.time = time.to_string();
         }
-        if let Some(sequence) = found(&self.sequence) {
+        if let Some(sequence) = found("sequence", &self.sequence) {
             let sequence = lenient::whole_number(&sequence);
             event.sequence = Some(sequence.ok_or_else(|| invalid(&self.sequence, "a whole number"))?);
         }
-        if let Some(version) = found(&self.schema_version) {
+        if let Some(version) = found("schema version", &self.schema_version) {
             let version = lenient::whole_number(&version).and_then(|version| version.try_into().ok());
             event.schema_version = version.ok_or_else(|| invalid(&self.schema_version, "a whole number"))?;
         }
@@ -268,6 +345,7 @@ impl Json {
             is_bus_event: event_bus_detail(event.data.get()).is_some(),
             subject_place: Some(self.subject.as_ref().map(Field::signature).unwrap_or_default()),
             body: (event.data.get() != root.get()).then(|| root.to_owned()),
+            ..event.origin
         };
         Ok(event)
     }
@@ -281,4 +359,9 @@ impl Json {
         *id = if id.is_string() { Value::from(number) } else { Value::from(event.id.as_str()) };
         to_raw_value(&data).ok()
     }
+}
+
+/// Names a field that has no value, with the reason if there is a better one than that the message lacks it.
+fn place(field: &Field, root: &RawValue, message: &RawMessage<'_>) -> String {
+    field.why_missing(root, message).map_or_else(|| field.to_string(), |reason| format!("{field} ({reason})"))
 }

@@ -38,11 +38,14 @@ mod decoders;
 mod field;
 mod json;
 mod message;
+mod references;
 mod s3;
+mod services;
 
 pub use decoders::{Decoder, s3, with};
 pub(crate) use decoders::{Decoders, Events};
-pub use field::{Field, attribute, base64, constant, join, pointer};
+pub use field::{Field, attribute, base64, constant, join, pointer, sns, sqs};
 pub use json::{Json, event_bridge, json};
 pub use message::RawMessage;
+pub(crate) use message::SqsFields;
 pub use s3::S3Object;

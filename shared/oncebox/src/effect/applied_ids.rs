@@ -67,14 +67,16 @@ impl AppliedIds {
             _ => event.is_decoded().then(|| with_any_aggregate(&key)),
         };
         let months = Months::new(consumer, occurred_at.unwrap_or(now), now, window);
-        Self { id, copies: Vec::from_iter(copy), for_copies: Vec::new(), months }
+        Self { id, copies: copy.into_iter().chain(with_any_bus_id(event)).collect(), for_copies: Vec::new(), months }
     }
 
-    /// Also writes what the inbox would know: that the event was applied, after its decoder has lost the subject.
+    /// Also writes what the inbox would know: that the event was applied, after its decoder has lost the subject
+    /// or when a copy has another id of EventBridge.
     pub(crate) fn without_inbox_row(mut self, event: &Envelope) -> Self {
         if event.is_decoded() && !(event.aggregate_type.is_empty() && event.aggregate_id.is_empty()) {
             self.for_copies.push(with_any_aggregate(&event.key()));
         }
+        self.for_copies.extend(with_any_bus_id(event));
         self
     }
 
@@ -128,6 +130,11 @@ impl AppliedIds {
 /// No event has this id, because an aggregate type has no `#`.
 fn with_any_aggregate(key: &str) -> Blob {
     Blob::new(short_hash([key, "#", ""]))
+}
+
+fn with_any_bus_id(event: &Envelope) -> Option<Blob> {
+    let copy = event.origin.bus_copy.as_ref()?;
+    Some(Blob::new(short_hash([&event.source, "#", &copy.lasting_id])))
 }
 
 impl MeasuredItems {

@@ -1,6 +1,7 @@
 //! Commits the effects of one event, for consumers and HTTP calls.
 
 mod commit;
+mod copies;
 mod delivery;
 mod item;
 mod verdict;

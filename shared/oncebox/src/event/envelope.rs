@@ -283,10 +283,12 @@ impl Envelope {
     /// Returns the key by which consumers recognise the event.
     ///
     /// An id is unique only within its source, so the key is `{source}#{id}`, or the hash of that if it is longer than
-    /// 512 bytes.
+    /// 512 bytes. If EventBridge has given the copies of an AWS service's event different ids, a handler sees the key of
+    /// the first one.
     #[must_use]
     pub fn key(&self) -> String {
-        event_key(&self.source, &self.id)
+        let first = self.origin.bus_copy.as_ref().and_then(|copy| copy.first_key.get());
+        first.cloned().unwrap_or_else(|| event_key(&self.source, &self.id))
     }
 
     /// Returns when the event occurred: its `time`, the timestamp of an id that is a UUID v7, or `None` if it has

@@ -44,7 +44,7 @@ const RESERVED: [&str; 17] = [
 ];
 /// Extensions of the CloudEvents project that describe a single event, and would be wrong on the next one.
 #[cfg(feature = "consumer")]
-const NOT_INHERITED: [&str; 9] = [
+const OF_ONE_EVENT: [&str; 9] = [
     "authclaims",
     "authid",
     "authtype",
@@ -55,6 +55,33 @@ const NOT_INHERITED: [&str; 9] = [
     "sampledrate",
     "sequencetype",
 ];
+/// What brokers and frameworks add about one delivery, and further extensions of the CloudEvents project.
+#[cfg(feature = "consumer")]
+const OF_ONE_DELIVERY: [&str; 20] = [
+    "deliveryattempt",
+    "deliverycount",
+    "deprecated",
+    "deprecationfrom",
+    "deprecationmigration",
+    "deprecationsunset",
+    "dssematerial",
+    "expiration",
+    "expirationtime",
+    "expiresat",
+    "pubsubname",
+    "receivecount",
+    "redelivered",
+    "replyto",
+    "retrycount",
+    "severitynumber",
+    "severitytext",
+    "traceid",
+    "ttl",
+    "ttlinseconds",
+];
+/// How the names begin that Knative and its source for Kafka add to a delivery.
+#[cfg(feature = "consumer")]
+const DELIVERY_PREFIXES: [&str; 2] = ["knative", "kafka"];
 
 /// An event's CloudEvents extensions, without those that [`Envelope`](super::Envelope) has fields for.
 ///
@@ -112,16 +139,36 @@ impl Extensions {
     /// Adds the extensions of the event that caused this one. Own values win, and a message attribute stays one.
     #[cfg(feature = "consumer")]
     pub(super) fn inherit(&mut self, cause: &Self) {
+        let attributes: BTreeSet<&str> = cause.attributes().map(|(name, _)| name).collect();
         let is_inherited = |(name, value): &(&str, &str)| {
-            is_valid_name(name) && !value.is_empty() && *name != ATTRIBUTE_LIST && !NOT_INHERITED.contains(name)
+            let is_usable = is_valid_name(name) && !value.is_empty() && *name != ATTRIBUTE_LIST;
+            // The producer has chosen its message attributes, and subscriptions filter by them.
+            is_usable && !OF_ONE_EVENT.contains(name) && (attributes.contains(name) || !cause.describes_delivery(name))
         };
         for (name, value) in cause.iter().filter(is_inherited) {
             self.0.entry(name.to_owned()).or_insert_with(|| value.to_owned());
         }
-        // One too many is enough for the commit to fail.
-        for (name, _) in cause.attributes().filter(is_inherited).take(MAX_ATTRIBUTES + 1) {
+        let own: BTreeSet<String> = self.attributes().map(|(name, _)| name.to_owned()).collect();
+        let mut added = cause.attributes().filter(is_inherited).filter(|(name, _)| !own.contains(*name));
+        for (name, _) in added.by_ref().take(MAX_ATTRIBUTES.saturating_sub(own.len())) {
             self.list_attribute(name);
         }
+        if let Some((extension, _)) = added.next() {
+            tracing::warn!(
+                extension,
+                others = added.count(),
+                "the emitted event has no room for an inherited message attribute, so it has the value only as an \
+                 extension, and a subscription that filters by it does not get the event; use fewer attributes"
+            );
+        }
+    }
+
+    #[cfg(feature = "consumer")]
+    fn describes_delivery(&self, name: &str) -> bool {
+        OF_ONE_DELIVERY.contains(&name)
+            || DELIVERY_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+            // Users have extensions with this name too, so it counts only beside the mark of Dapr.
+            || (name == "topic" && self.0.contains_key("pubsubname"))
     }
 
     /// Checks the rules of CloudEvents, SNS and SQS, and returns what is wrong, without values.

@@ -4,10 +4,12 @@ use std::borrow::Cow;
 
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
-use uuid::Uuid;
+use uuid::{Uuid, Variant};
 
 /// Longest key in bytes, because DynamoDB's partition key of at most 2048 bytes also holds an owner.
 const MAX_KEY: usize = 512;
+/// Epoch seconds of the years 2021 to 2099. The first draft of version 7 is from 2021.
+const VERSION_7_TIMES: std::ops::Range<u64> = 1_609_459_200..4_102_444_800;
 
 /// Returns the key of the event with this source and id, which [`Envelope::key`](super::Envelope::key) describes.
 #[must_use]
@@ -16,10 +18,13 @@ pub fn event_key(source: &str, id: &str) -> String {
 }
 
 /// Returns when the event with this id was created, if the id is a UUID of version 7.
+///
+/// Other ids of 128 bits, such as those of MassTransit, can have a 7 in the same place by chance. Their variant or their
+/// time shows that.
 #[must_use]
 pub fn event_time(id: &str) -> Option<Timestamp> {
-    let id = Uuid::try_parse(id).ok().filter(|id| id.get_version_num() == 7)?;
-    let (seconds, nanos) = id.get_timestamp()?.to_unix();
+    let id = Uuid::try_parse(id).ok().filter(|id| id.get_version_num() == 7 && id.get_variant() == Variant::RFC4122)?;
+    let (seconds, nanos) = Some(id.get_timestamp()?.to_unix()).filter(|time| VERSION_7_TIMES.contains(&time.0))?;
     Timestamp::new(i64::try_from(seconds).ok()?, nanos.cast_signed()).ok()
 }
 

@@ -34,7 +34,7 @@ pub(crate) use identity::short_hash;
 pub(crate) use identity::visible_ascii_or_hash;
 pub(crate) use identity::{bounded_key, escape_hash_sign, sha256_hex};
 pub use message::Message;
-pub(crate) use sameness::{Origin, is_other_content};
+pub(crate) use sameness::{BusCopy, Origin, is_other_content};
 pub use trace::TraceContext;
 
 #[doc(hidden)]

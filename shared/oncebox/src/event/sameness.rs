@@ -16,6 +16,7 @@
 //! A release takes a hash whose version it does not know for that of a copy.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 use serde_json::value::RawValue;
 
@@ -40,6 +41,18 @@ pub(crate) struct Origin {
     pub(crate) subject_place: Option<String>,
     /// The whole message, if the data is only a part of it.
     pub(crate) body: Option<Box<RawValue>>,
+    /// The first of several types. It is hashed instead of the event's type, which changes with the handlers.
+    pub(crate) first_type: Option<String>,
+    pub(crate) bus_copy: Option<Box<BusCopy>>,
+}
+
+/// An event of an AWS service, whose copies can have different ids of EventBridge.
+#[derive(Clone)]
+pub(crate) struct BusCopy {
+    /// What all copies have in common.
+    pub(crate) lasting_id: String,
+    /// The key of the copy that the consumer received first, once it is known to be another one.
+    pub(crate) first_key: OnceLock<String>,
 }
 
 impl Envelope {
@@ -72,7 +85,7 @@ impl Envelope {
     }
 
     fn hashed_type(&self) -> &str {
-        &self.event_type
+        self.origin.first_type.as_ref().unwrap_or(&self.event_type)
     }
 
     fn hash_of(&self, data: &Canonical, subject: &str) -> String {
