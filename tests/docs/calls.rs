@@ -3,12 +3,11 @@ use std::time::Duration;
 
 use aws_sdk_dynamodb::types::AttributeValue;
 use oncebox::call::{ClientCall, OnUnknown};
-use oncebox::config::Reader;
 use oncebox::consumer::{BuildError, Consumer, HandlerError};
 use oncebox::dynamodb::Database;
 use oncebox::effect::Reads;
 use oncebox::event::Message;
-use oncebox::http::{self, HttpCall, HttpTransport, Provider, Request};
+use oncebox::http::{HttpCall, Request};
 use order_events::{PaymentCaptured, StockReserved};
 
 struct App {
@@ -52,11 +51,4 @@ async fn send_sms(event: Message<PaymentCaptured>, reads: Reads) -> Result<Optio
     }
     let request = Request::post("/messages").json(&event.line)?;
     Ok(Some(HttpCall::not_idempotent(request, OnUnknown::Quarantine).provider("sms")))
-}
-
-fn mail_provider() -> Result<Provider, lambda_runtime::Error> {
-    let mut settings = Reader::from_env();
-    let mail = http::Config::read(&mut settings, "MAIL");
-    let provider = settings.finish(mail)?.provider(Arc::new(HttpTransport::new()?));
-    Ok(provider)
 }

@@ -12,10 +12,10 @@
 //! |---|---|---|
 //! | 2xx, or a status of [`HttpCall::accept_status`] | passed to [`HttpCall::then`] | stored, then passed to [`HttpCall::then`] |
 //! | no connection, 401, 403, 407, or a status of [`HttpCall::not_executed_status`] | retried | retried |
-//! | any other 4xx, except 408, 409, 425 and 429 | quarantined | quarantined |
+//! | any other 4xx, except 408, 409, 424, 425, 429 and 499 | quarantined | quarantined |
 //! | any other status, timeout, lost connection | retried with the same bytes | unknown |
 //! | crash before the response was stored | retried with the same bytes | unknown |
-//! | the lifetime of the idempotency key has passed, or the provider has another host | unknown, quarantined | |
+//! | the lifetime of the idempotency key has passed, or the provider has another URL | unknown, quarantined | |
 //!
 //! After one of the results in the second and third row, the call was not carried out. The next delivery therefore starts a
 //! new call, with a new request from the handler, unless an earlier attempt had an unknown result.
