@@ -12,6 +12,7 @@ mod opentelemetry;
 #[path = "../../templates/starter/src/lib.rs"]
 mod orders;
 mod readme;
+mod tables;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -37,6 +38,7 @@ fn every_rust_example_is_part_of_this_test() {
     // The test of the starter compiles and runs these.
     sources.extend(["src/lib.rs", "tests/orders.rs"].map(|file| root.join("templates/starter").join(file)));
     sources.extend(files(&root.join("examples/tickets/tests/manual"), "rs"));
+    sources.push(tests.join("examples/readme.rs"));
     let sources: String = sources.iter().map(read).collect();
     let mut pages = files(&root.join("docs/how-to"), "md");
     let others = [

@@ -8,4 +8,5 @@ mod idempotency;
 mod kept_rows;
 mod orders;
 mod other_languages;
+mod readme;
 mod startup;
