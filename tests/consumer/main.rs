@@ -41,4 +41,5 @@ mod startup;
 mod system;
 mod traces;
 mod transactions;
+mod typed_writes;
 mod unhandled;

@@ -7,6 +7,7 @@ mod limits;
 mod pages;
 mod store;
 mod transactions;
+mod typed;
 mod writes;
 
 use futures::future::BoxFuture;

@@ -1,0 +1,177 @@
+//! Reads and writes with plain Rust values, and their mistakes.
+
+use std::collections::HashMap;
+
+use aws_sdk_dynamodb::types::AttributeValue;
+use bigdecimal::BigDecimal;
+use oncebox::consumer::{Consumer, HandlerError};
+use oncebox::dynamodb::{Table, Write};
+use oncebox::effect::{Effects, OnConditionFailed, Reads};
+use oncebox::event::Message;
+use oncebox::outbox::{CommitError, Transaction};
+use oncebox::quarantine::Reason;
+use oncebox_testing::{Scenario, item, number, text};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::fixture::{Does, Payment, builder, given, paid, pay, payment};
+
+fn accounts() -> Table {
+    Table::new("accounts", ["id"])
+}
+
+fn delivered(effects: impl Fn() -> Effects + Clone + Send + Sync + 'static) -> Scenario<Consumer> {
+    let handler = move |_: Message<Payment>| std::future::ready(Ok(effects()));
+    given().consumer(|kit| builder(kit).on(handler).build()).when(payment("a", Does::Pay))
+}
+
+fn applying(write: Write) -> Scenario<Consumer> {
+    delivered(move || Effects::new().apply(write.clone()))
+}
+
+#[test]
+fn a_typed_write_is_applied_once() {
+    let scenario = applying(accounts().item("a").add("paid", 1)).then_applied();
+    scenario.redelivered().then_duplicate().then_item("accounts", ["a"], paid(1));
+}
+
+#[test]
+fn typed_writes_mix_with_those_of_the_sdk() {
+    delivered(|| Effects::new().update(pay("a").unwrap()).apply(accounts().item("b").add("paid", 2)))
+        .then_item("accounts", ["a"], paid(1))
+        .then_item("accounts", ["b"], paid(2));
+}
+
+#[test]
+fn a_floor_bounds_the_value_after_the_write() {
+    let empty = || OnConditionFailed::Permanent("too little".into());
+    let with = |write: Write| delivered(move || Effects::new().apply_or(write.clone(), empty()));
+    with(accounts().item("a").subtract("paid", 2).leaving_at_least(-2)).then_applied();
+    with(accounts().item("a").subtract("paid", 2).leaving_at_least(-1)).then_quarantined(Reason::Permanent, "little");
+    with(accounts().item("new").add("paid", 2).leaving_at_least(2)).then_item("accounts", ["new"], paid(2));
+    with(accounts().item("new").subtract("paid", 1).leaving_at_least(0)).then_no_item("accounts", ["new"]);
+}
+
+#[test]
+fn a_missing_attribute_equals_none() {
+    applying(accounts().item("a").add("paid", 1).if_eq("closed", None::<bool>)).then_applied();
+    applying(accounts().item("a").add("paid", 1).if_ne("closed", None::<bool>)).then_transient("a condition");
+}
+
+#[test]
+fn numbers_stay_exact() {
+    let write = accounts().item("a").subtract("paid", i64::MIN).add("paid", 0.1).add("paid", "0.2");
+    let write = write.set("large", u128::from(u64::MAX) + 2).set("tags", AttributeValue::Ss(vec!["a".into()]));
+    applying(write).then_item("accounts", ["a"], |account| {
+        assert_eq!(account["paid"], number("9223372036854775808.3"));
+        assert_eq!(account["large"], number("18446744073709551617"));
+        assert!(account["tags"].is_ss());
+    });
+}
+
+#[test]
+fn a_decimal_type_reads_every_digit() {
+    #[derive(Deserialize)]
+    struct Exact {
+        paid: String,
+    }
+    #[derive(Deserialize)]
+    struct Rounded {
+        paid: f64,
+    }
+    let long = "12345678901234567.891";
+    given()
+        .item("accounts", item([("id", text("long")), ("paid", number(long))]))
+        .producer(|kit| kit.outbox())
+        .when_called(async |outbox| {
+            let exact: Exact = outbox.get_item(&accounts(), "long").await.unwrap().unwrap();
+            assert_eq!(exact.paid.parse::<BigDecimal>(), long.parse());
+            let rounded: Rounded = outbox.get_item(&accounts(), "long").await.unwrap().unwrap();
+            assert_eq!(Ok(rounded.paid), long.parse());
+        });
+}
+
+#[test]
+fn a_struct_with_a_binary_and_a_numeric_key_is_read_back() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Part {
+        hash: Vec<u8>,
+        position: i64,
+        size: u64,
+    }
+    let (parts, part) = (Table::new("parts", ["hash", "position"]), Part { hash: vec![0, 255], position: -1, size: 7 });
+    given().table("parts", ["hash", "position"]).producer(|kit| kit.outbox()).when_called(async |outbox| {
+        outbox.commit(Transaction::new().apply(parts.insert(&part))).await.unwrap();
+        assert_eq!(outbox.get_item(&parts, (&part.hash, -1)).await.unwrap().as_ref(), Some(&part));
+        assert_eq!(outbox.get_item::<Part>(&parts, (&part.hash, 1)).await.unwrap(), None);
+        let again = outbox.commit(Transaction::new().apply(parts.insert(&part))).await;
+        assert!(matches!(again, Err(CommitError::ConditionFailed { index: 0, .. })));
+    });
+}
+
+#[test]
+fn a_mistake_names_its_cause_without_payload() {
+    let (table, pairs) = (accounts(), Table::new("accounts", ["id", "day"]));
+    let secret = || table.item("secret");
+    for (write, cause) in [
+        (secret(), "neither a change nor a condition"),
+        (secret().set("id", "secret"), r#"changes the key "id""#),
+        (secret().set("paid", 1).add("paid", 1), r#"changes "paid" twice"#),
+        (secret().set("", 1), "name of an attribute is empty"),
+        (secret().add("paid", "secret"), r#"the value for "paid" is not a finite number"#),
+        (secret().add("paid", true), "is not a number"),
+        (secret().set("rate", [f64::NAN]), "NaN"),
+        (secret().add("paid", u128::MAX), "allows 38 digits"),
+        (secret().add("paid", "1e999999999999"), "allows 38 digits"),
+        (secret().add("paid", 1e30).add("paid", 1e-30), "allows 38 digits"),
+        (secret().set("map", HashMap::from([(["secret"], 1)])), "cannot be stored"),
+        (secret().set("paid", 1).leaving_at_least(0), "must directly follow add or subtract"),
+        (secret().add("paid", 1).delete(), "deletes the item and also writes it"),
+        (secret().if_lt("paid", None::<u8>), "has no order"),
+        (table.item("").delete(), r#"the key "id" is empty"#),
+        (table.item(None::<&str>).delete(), "is None"),
+        (table.item(("secret", 1)).delete(), "if the table has a sort key, name it too"),
+        (pairs.item("secret").delete(), "pass both as a pair"),
+        (table.put("secret"), "not a struct"),
+        (table.put(json!({"name": "secret"})), r#"no field "id""#),
+        (table.put(json!({"id": "secret"})).set("paid", 1), "change the struct instead"),
+    ] {
+        let scenario = applying(write.clone()).then_quarantined(Reason::Permanent, cause);
+        let detail = &scenario.quarantined()[0].detail;
+        assert!(detail.contains(r#"table "accounts""#) && !detail.contains("secret"), "{detail}");
+        given()
+            .producer(|kit| kit.outbox())
+            .when_called(async |outbox| outbox.commit(Transaction::new().apply(write)).await)
+            .then_returned(|result| assert!(matches!(result, Err(CommitError::Invalid(text)) if text.contains(cause))))
+            .then_nothing_written();
+    }
+}
+
+#[test]
+fn two_writes_of_one_item_are_named() {
+    let cause = r#"writes 1 and 3 name the same item of table "accounts""#;
+    let other = || accounts().item("b").add("paid", 1);
+    let firsts: [fn() -> Effects; 3] = [
+        || Effects::new().apply(accounts().item("a").if_exists()),
+        || Effects::new().update(pay("a").unwrap()),
+        || Effects::new().put_item("accounts", &json!({"id": "a", "paid": 3})).unwrap(),
+    ];
+    for first in firsts {
+        delivered(move || first().apply(other()).apply(accounts().item("a").add("paid", 1)))
+            .then_quarantined(Reason::Permanent, cause)
+            .then_item("accounts", ["b"], paid(0));
+    }
+}
+
+#[test]
+fn a_read_with_an_impossible_key_is_quarantined_and_one_of_another_shape_is_retried() {
+    async fn read(event: Message<Payment>, reads: Reads) -> Result<Effects, HandlerError> {
+        reads.get_item::<Payment>(&accounts(), &event.account).await?;
+        Ok(Effects::new())
+    }
+    let scenario = || given().consumer(|kit| builder(kit).on(read).build());
+    scenario().when(payment("missing", Does::Pay)).then_applied();
+    scenario().when(payment("a", Does::Pay)).then_transient("Payment");
+    let empty = oncebox_testing::SqsMessage::body(crate::fixture::event_json("1", "", Does::Pay));
+    scenario().when(empty).then_quarantined(Reason::Permanent, r#"the key "id" is empty"#);
+}
