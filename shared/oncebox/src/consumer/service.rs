@@ -15,6 +15,7 @@ use super::batch::Consumer;
 use super::dry_run::Response;
 use crate::lambda::{self, InvocationError};
 use crate::telemetry::redacted_message;
+use crate::time::Deadline;
 
 type Flush = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
@@ -45,7 +46,7 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
         let queue = self.queue;
         #[cfg(feature = "aws")]
         let queue = queue.or_else(|| Some(Arc::new(super::SqsQueue::default())));
-        ConsumerService { consumer: Self { queue, ..self }, flush: None }
+        ConsumerService { consumer: Self { queue, ..self }, flush: None, timeout: Duration::MAX }
     }
 }
 
@@ -58,6 +59,7 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
 pub struct ConsumerService<S = ()> {
     consumer: Consumer<S>,
     flush: Option<Flush>,
+    timeout: Duration,
 }
 
 /// What [`ConsumerService`] returns to Lambda: the response to a batch, or to a dry run.
@@ -77,6 +79,15 @@ impl ServiceResponse {
 }
 
 impl<S> ConsumerService<S> {
+    /// Responds within `timeout`, if that is earlier than the deadline of the invocation.
+    ///
+    /// Set it if a layer around this service has a shorter timeout than the function. That layer would otherwise cut off
+    /// running calls, whose outcome is then unknown.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
     /// Calls `flush` at the end of each invocation, because Lambda freezes the process after the response. For
     /// OpenTelemetry, pass `move || tracer_provider.force_flush()`.
     ///
@@ -98,10 +109,12 @@ impl<S: Clone + Send + Sync + 'static> Service<LambdaEvent<Box<RawValue>>> for C
     }
 
     fn call(&mut self, event: LambdaEvent<Box<RawValue>>) -> Self::Future {
-        let Self { consumer, flush } = self.clone();
+        let Self { consumer, flush, timeout } = self.clone();
+        // The timer of a layer starts now too, not when the future is polled.
+        let limit = Deadline::after(consumer.database().now(), timeout);
         Box::pin(async move {
             let database = consumer.database();
-            let deadline = lambda::deadline(&event.context, database);
+            let deadline = lambda::deadline(&event.context, database).min(limit);
             let response = lambda::invoke(consumer.respond(event.payload.get(), deadline)).await;
             if let Some(flush) = flush {
                 flush_within(deadline.remaining(database.now()) / 2, flush).await;
