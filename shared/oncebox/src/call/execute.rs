@@ -222,7 +222,7 @@ impl Execution<'_> {
         Operation { plan: self.plan, target: &self.target }
     }
 
-    fn next_step(&self, existing: &PendingCall) -> Result<Step, Verdict> {
+    pub(super) fn next_step(&self, existing: &PendingCall) -> Result<Step, Verdict> {
         existing.next_step(self.plan, &self.operation(), self.delivery, self.committer.database.now())
     }
 

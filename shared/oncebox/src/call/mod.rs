@@ -15,9 +15,11 @@
 //! [`Effects`](crate::effect::Effects).
 
 mod aws;
+mod breaker;
 mod client;
 mod connection;
 mod execute;
+mod gate;
 mod operation;
 pub(crate) mod pending;
 mod plan;
@@ -28,6 +30,7 @@ pub(crate) mod state;
 pub use aws::AwsCallError;
 pub use client::{CallError, ClientCall};
 pub(crate) use execute::Execution;
+pub(crate) use gate::Gates;
 pub use plan::OnUnknown;
 pub(crate) use plan::{CONNECT_TIMEOUT, CallResult, Idempotency, MAX_RESPONSE, MAY_HAVE_RUN, Plan, Sender, Target};
 pub use response::Response;

@@ -259,6 +259,8 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
             None => builder.inner.processor.committer.inbox = None,
         }
         builder.inner.processor.max_receive_count = config.max_receive_count;
+        #[cfg(feature = "http")]
+        builder.inner.processor.calls.configure(config);
         builder
     }
 
@@ -348,6 +350,24 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         self
     }
 
+    /// Turns the circuit breakers on or off (default: on). Each process has one for each provider. It opens after three
+    /// failed calls in a row, and events are then retried without a request until a single probe gets an answer.
+    #[cfg(feature = "http")]
+    pub fn circuit_breaker(mut self, is_on: bool) -> Self {
+        self.inner.processor.calls.gates.is_breaker_off = !is_on;
+        self
+    }
+
+    /// Limits the calls that **one process** starts in a second, for each provider (default: no limit, at least 0.1).
+    /// Divide the provider's limit by the number of instances that the function can have.
+    ///
+    /// A call waits for its turn. If the invocation has too little time for that, its message is delivered again.
+    #[cfg(feature = "http")]
+    pub fn calls_per_second(mut self, rate: f64) -> Self {
+        self.inner.processor.calls.limit_rate(rate);
+        self
+    }
+
     /// Sets the client of the queue, for tests and other runtimes. [`serve`](super::serve) uses SQS.
     pub fn queue(mut self, queue: Arc<dyn Queue>) -> Self {
         self.queue = Some(queue);
@@ -370,6 +390,8 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// Quarantines a message that fails in this delivery, also within the retry window.
     pub(crate) fn last_delivery(mut self, count: NonZeroU32) -> Self {
         self.inner.processor.last_delivery = Some(count.get());
+        #[cfg(feature = "http")]
+        self.inner.processor.calls.gates.last_delivery.replace(count.get());
         self
     }
 

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use super::config::{CallInterval, Config};
 use crate::call::pending::PendingCall;
-use crate::call::{ClientCall, Execution, check_not_pending};
+use crate::call::{ClientCall, Execution, Gates, check_not_pending};
 use crate::effect::Effects;
 use crate::engine::{Attempt, Committer, Delivery, Verdict};
 use crate::http::{HttpCall, HttpSender, Provider};
@@ -26,6 +27,9 @@ pub(super) struct Calls {
     /// The table of pending calls.
     pub(super) table: Option<Arc<str>>,
     pub(super) providers: Vec<Provider>,
+    pub(super) gates: Gates,
+    /// What is wrong with the rate limit.
+    invalid_rate: Option<&'static str>,
 }
 
 impl Calls {
@@ -35,8 +39,24 @@ impl Calls {
         self.providers.push(provider);
     }
 
+    /// Applies the settings that are set.
+    pub(super) fn configure(&mut self, config: &Config) {
+        self.gates.is_breaker_off = config.circuit_breaker.map_or(self.gates.is_breaker_off, |is_on| !is_on);
+        self.gates.interval = config.call_interval.unwrap_or(self.gates.interval);
+    }
+
+    pub(super) fn limit_rate(&mut self, rate: f64) {
+        match CallInterval::of_rate(rate) {
+            Ok(CallInterval(interval)) => self.gates.interval = interval,
+            Err(problem) => self.invalid_rate = Some(problem),
+        }
+    }
+
     /// Chooses the table, or returns why calls could go to the wrong provider or table.
     pub(super) fn finish(&mut self, needs_table: bool) -> Result<(), String> {
+        if let Some(problem) = self.invalid_rate {
+            return Err(format!("has an invalid calls_per_second: {problem}"));
+        }
         for (index, provider) in self.providers.iter().enumerate() {
             if self.providers.iter().take(index).any(|other| other.name == provider.name) {
                 let name = provider.name.as_ref().map_or("without a name".to_owned(), |name| format!("named {name:?}"));
@@ -86,7 +106,7 @@ impl Calls {
                     let execution =
                         Execution { plan: &call.plan, target: provider.target(), table, committer, delivery };
                     match mode {
-                        Mode::Deliver => execution.run(sender).await,
+                        Mode::Deliver => self.gates.run(&execution, sender).await,
                         Mode::DryRun => execution.dry_run().await,
                     }
                 }
@@ -94,7 +114,7 @@ impl Calls {
                     let (plan, target, sender) = call.into_parts()?;
                     let execution = Execution { plan: &plan, target, table, committer, delivery };
                     match mode {
-                        Mode::Deliver => execution.run(sender).await,
+                        Mode::Deliver => self.gates.run(&execution, sender).await,
                         Mode::DryRun => execution.dry_run().await,
                     }
                 }

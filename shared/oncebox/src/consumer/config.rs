@@ -1,4 +1,5 @@
 use std::num::NonZeroU32;
+use std::str::FromStr;
 use std::time::Duration;
 
 use crate::config::{Reader, parse_value};
@@ -37,6 +38,10 @@ pub struct Config {
     pub retention: Retention,
     /// `RETRY_HOURS`, default 48: how long a failing message is retried before it is quarantined.
     pub retry_window: Duration,
+    /// `CIRCUIT_BREAKER`, if it is set.
+    pub(super) circuit_breaker: Option<bool>,
+    /// The time between two calls that follows from `CALLS_PER_SECOND`.
+    pub(super) call_interval: Option<Duration>,
     /// `QUEUE_URL`, which only the builder of the first release uses.
     #[doc(hidden)]
     pub queue_url: String,
@@ -79,9 +84,35 @@ impl Config {
             quarantine_table: reader.string("QUARANTINE_TABLE"),
             max_receive_count,
             retention: Retention::read(reader),
+            circuit_breaker: reader.optional("CIRCUIT_BREAKER"),
+            call_interval: reader.optional("CALLS_PER_SECOND").map(|CallInterval(interval)| interval),
             queue_url: reader.optional("QUEUE_URL").unwrap_or_default(),
             retry_delay: reader.optional::<String>("RETRY_DELAY").is_none_or(|value| parse_value(&value) != Ok(false)),
             retry_window: Duration::from_secs(3600 * u64::from(reader.parse_or("RETRY_HOURS", DEFAULT_RETRY_HOURS))),
         }
+    }
+}
+
+/// The time between two calls, which is written as calls per second.
+pub(super) struct CallInterval(pub(super) Duration);
+
+impl CallInterval {
+    /// With a lower rate, most invocations could make no call, and would only use up the receives of their messages.
+    const LOWEST_RATE: f64 = 0.1;
+
+    pub(super) fn of_rate(rate: f64) -> Result<Self, &'static str> {
+        if rate.is_finite() && rate >= Self::LOWEST_RATE {
+            Ok(Self(Duration::from_secs_f64(rate.recip())))
+        } else {
+            Err("use a number from 0.1, such as 0.5 or 20, without a unit")
+        }
+    }
+}
+
+impl FromStr for CallInterval {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Self::of_rate(text.parse().unwrap_or(f64::NAN))
     }
 }

@@ -46,6 +46,7 @@ pub(crate) struct RecordTrace {
     handler_micros: AtomicU64,
     commit_micros: AtomicU64,
     call_repeated: AtomicBool,
+    circuit_open: AtomicBool,
     /// Epoch milliseconds before which the message must not be retried.
     retry_at: AtomicI64,
     /// Set if the event waits for earlier ones.
@@ -61,6 +62,8 @@ pub(crate) struct Sample {
     pub(crate) age: Option<u64>,
     /// Whether an HTTP call was sent again although the first one may have been carried out.
     pub(crate) call_repeated: bool,
+    /// Whether the circuit breaker held the call back.
+    pub(crate) circuit_open: bool,
 }
 
 /// Adds the time until it is dropped, even if a panic or the deadline stops the work.
@@ -107,6 +110,7 @@ impl RecordTrace {
             handler_micros: AtomicU64::new(0),
             commit_micros: AtomicU64::new(0),
             call_repeated: AtomicBool::new(false),
+            circuit_open: AtomicBool::new(false),
             retry_at: AtomicI64::new(i64::MIN),
             gap: OnceLock::new(),
         }
@@ -129,6 +133,11 @@ impl RecordTrace {
         self.call_repeated.store(true, Ordering::Relaxed);
     }
 
+    #[cfg(feature = "http")]
+    pub(crate) fn circuit_open(&self) {
+        self.circuit_open.store(true, Ordering::Relaxed);
+    }
+
     /// Returns how long a retry must wait at least.
     pub(crate) fn min_retry_delay(&self, now: Timestamp) -> Duration {
         let millis = self.retry_at.load(Ordering::Relaxed).saturating_sub(now.as_millisecond());
@@ -142,6 +151,7 @@ impl RecordTrace {
             commit: self.commit_micros.load(Ordering::Relaxed),
             age: age.map(micros),
             call_repeated: self.call_repeated.load(Ordering::Relaxed),
+            circuit_open: self.circuit_open.load(Ordering::Relaxed),
         }
     }
 }
