@@ -26,6 +26,8 @@ pub(crate) enum Metric {
     Duplicate,
     Retried,
     Quarantined,
+    /// Calls that a circuit breaker held back.
+    CircuitOpen,
     /// Milliseconds from an event to its effect.
     Lag,
     /// Invocations that could not start, crashed or timed out.
@@ -69,6 +71,7 @@ impl Metric {
             Self::Duplicate => ["Duplicate", "Sum"],
             Self::Retried => ["Transient", "Sum"],
             Self::Quarantined => ["Quarantined", "Sum"],
+            Self::CircuitOpen => ["CircuitOpen", "Sum"],
             Self::Lag => ["EventToCommitTime", "Maximum"],
             Self::Crashes => ["Errors", "Sum"],
             Self::Published => ["Published", "Sum"],
@@ -128,7 +131,12 @@ impl Metrics {
     pub(crate) fn rate(&self, metric: Metric, name: &str) -> f64 {
         // The newest minute is not over.
         let minutes = (RATE_MINUTES - 1) as f64 + (self.read_at % 60) as f64 / 60.0;
-        self.of(metric, name).iter().rev().take(RATE_MINUTES).flatten().fold(0.0, |sum, value| sum + value) / minutes
+        self.recent_sum(metric, name) / minutes
+    }
+
+    /// Returns the sum of a counter over the last [`RATE_MINUTES`].
+    pub(crate) fn recent_sum(&self, metric: Metric, name: &str) -> f64 {
+        self.of(metric, name).iter().rev().take(RATE_MINUTES).flatten().fold(0.0, |sum, value| sum + value)
     }
 
     /// Returns the newest value, if it is recent.
@@ -163,7 +171,14 @@ fn queries<'a>(system: &'a System, outboxes: &'a [(&str, Routes)]) -> Vec<Query<
             (&[Metric::Published, Metric::NotPublished, Metric::Quarantined], ["relay", of])
         } else {
             (
-                &[Metric::Applied, Metric::Duplicate, Metric::Retried, Metric::Quarantined, Metric::Lag],
+                &[
+                    Metric::Applied,
+                    Metric::Duplicate,
+                    Metric::Retried,
+                    Metric::Quarantined,
+                    Metric::CircuitOpen,
+                    Metric::Lag,
+                ],
                 ["consumer", function.owner()],
             )
         };

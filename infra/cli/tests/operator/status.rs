@@ -4,6 +4,7 @@ use oncebox_tests::Stack;
 use serde_json::json;
 
 use crate::support::fake::{FUNCTION, FakeAws};
+use crate::support::site::Site;
 use crate::support::tool::{Run, Tool};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,4 +100,22 @@ async fn an_event_that_was_applied_or_quarantined_since_is_not_called_retried() 
         assert_eq!(found["consumers"][0]["retrying"]["event_id"].as_str(), expected, "{found}");
         assert_eq!(found["concerns"].to_string().contains("retries"), expected.is_some() && state == "Enabled");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_circuit_breaker_is_a_warning_in_text_json_and_page() {
+    let aws = FakeAws::start(1, |call, answer| {
+        answer.cbor = call.metric("CircuitOpen", 42.0);
+        if call.name == "GetQueueAttributes" {
+            answer.output = json!({"Attributes": {"ApproximateNumberOfMessagesNotVisible": "7"}});
+        }
+    })
+    .await;
+    let (status, found) = aws.json(&["status"]);
+    assert_eq!((status, &found["consumers"][0]["circuit_open"]), (0, &json!(42)), "{found}");
+    assert_eq!(found["concerns"][0]["state"], "circuit open");
+    let warning = "a circuit breaker of c0 held a call back 42 times in the last 5 minutes";
+    assert!(aws.text(&["status"]).contains(warning));
+    let (shown, _) = Site::open(&aws, &["ui"]).await.read_until("/live", "Throughput").await;
+    assert!(shown.contains(warning) && shown.contains("circuit open"), "{shown}");
 }

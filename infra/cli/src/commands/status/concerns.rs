@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::figures::{Consumer, MissingQueue, Outbox, Status};
 use crate::commands::report::Report;
+use crate::deployment::metrics::RATE_MINUTES;
 use crate::shell::command;
 use crate::wording::{self, count};
 
@@ -141,6 +142,13 @@ fn of_consumer(consumer: &Consumer, scope: &str) -> Vec<Concern> {
         let next = format!("fix what {name} retries, or ask AWS to raise the quota of messages in flight");
         concerns.push(Concern::problem(name, "near the limit", text, next));
     }
+    if let Some(times) = consumer.circuit_open.filter(|times| *times > 0 && consumer.waiting + in_progress > 0) {
+        let times = count(times, "time");
+        let text = format!("a circuit breaker of {name} held a call back {times} in the last {RATE_MINUTES} minutes");
+        let next =
+            format!("check the provider that the log of {} names; calls resume when it answers", consumer.function);
+        concerns.push(Concern::warning(name, "circuit open", text, next));
+    }
     if let Some(last) = consumer.retrying.as_ref().filter(|_| !consumer.is_paused) {
         let text = format!("{name} retries messages: {}", wording::short(&last.error));
         let trace = format!("{}   # shows what {name} retries", command("trace", &last.event_id, scope));
@@ -210,6 +218,13 @@ mod tests {
         let with = |crashes, in_progress| health(Consumer { crashes, in_progress, ..Consumer::default() });
         assert!(with(true, 0).concerns.is_empty() && with(false, 1).concerns.is_empty());
         assert!(with(true, 1).concerns[0].state == "crashing" && !with(true, 1).needs_attention());
+    }
+
+    #[test]
+    fn an_open_breaker_is_a_warning_until_the_queue_is_empty() {
+        let with = |circuit_open, in_progress| health(Consumer { circuit_open, in_progress, ..Consumer::default() });
+        assert!([with(Some(3), 0), with(Some(0), 1), with(None, 1)].iter().all(|health| health.concerns.is_empty()));
+        assert!(with(Some(3), 1).concerns[0].state == "circuit open" && !with(Some(3), 1).needs_attention());
     }
 
     #[test]

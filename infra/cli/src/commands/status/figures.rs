@@ -51,6 +51,8 @@ pub(crate) struct Consumer {
     /// Messages that were applied, and that were duplicates, in the last hour, or `None` if the metrics could not be read.
     pub(crate) applied: Option<u64>,
     pub(crate) duplicates: Option<u64>,
+    /// How often a circuit breaker held a call back in the last five minutes, or `None` without metrics.
+    pub(crate) circuit_open: Option<usize>,
     /// Whether an invocation could not start, crashed or timed out in the last minute in which the function ran.
     pub(crate) crashes: bool,
     pub(crate) waiting: usize,

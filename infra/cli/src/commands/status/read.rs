@@ -157,6 +157,7 @@ async fn consumer(
         function: function.name.clone(),
         applied: metrics.map(|metrics| metrics.sum(Metric::Applied, &function.name)),
         duplicates: metrics.map(|metrics| metrics.sum(Metric::Duplicate, &function.name)),
+        circuit_open: metrics.map(|metrics| metrics.recent_sum(Metric::CircuitOpen, &function.name) as usize),
         crashes: crashes > Some(0.0),
         waiting: queue.waiting,
         in_progress: queue.in_flight,

@@ -13,6 +13,7 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use oncebox::dynamodb::Item;
+use oncebox::time::{Clock, SystemClock};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -35,6 +36,8 @@ pub(crate) struct Call {
 pub(crate) struct Answer {
     /// A string is sent as it is.
     pub(crate) output: Value,
+    /// Replaces the empty answer of CloudWatch, which uses CBOR.
+    pub(crate) cbor: Option<Vec<u8>>,
     pub(crate) is_denied: bool,
     pub(crate) delay: Duration,
 }
@@ -82,6 +85,18 @@ impl Call {
     pub(crate) fn is(&self, operation: &str, table: &str) -> bool {
         self.name == operation && self.input["TableName"] == table
     }
+
+    /// Returns the answer in which a metric has `value` now, if this call asks for that metric.
+    pub(crate) fn metric(&self, name: &str, value: f64) -> Option<Vec<u8>> {
+        // In CBOR, a short text follows one byte with its length.
+        let (_, id) = self.form.split_once(name)?.0.rsplit_once("bId")?;
+        let id = &id.as_bytes()[..=usize::from(id.as_bytes()[0] - 0x60)];
+        let number = |number: f64| [&[0xfb][..], &number.to_be_bytes()].concat();
+        let (now, value) = (number(SystemClock.now().as_second() as f64), number(value));
+        let parts: [&[u8]; 6] =
+            [b"\xa1qMetricDataResults\x81\xa3bId", id, b"jTimestamps\x81\xc1", &now, b"fValues\x81", &value];
+        Some(parts.concat())
+    }
 }
 
 impl Answer {
@@ -90,7 +105,9 @@ impl Answer {
         tokio::time::sleep(self.delay).await;
         match self.output {
             _ if self.is_denied => (StatusCode::BAD_REQUEST, r#"{"__type": "AccessDeniedException"}"#).into_response(),
-            _ if is_cbor => ([("smithy-protocol", "rpc-v2-cbor")], EMPTY_CBOR_MAP).into_response(),
+            _ if is_cbor => {
+                ([("smithy-protocol", "rpc-v2-cbor")], self.cbor.unwrap_or(EMPTY_CBOR_MAP.into())).into_response()
+            }
             Value::String(text) => text.into_response(),
             json => json.to_string().into_response(),
         }
