@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 use crate::clients;
 use crate::dry_runs;
 use crate::events::{OrderBilled, OrderBilled2, OrderInvoiced};
-use crate::handlers::{self, App};
+use crate::handlers::{self, App, HEALTHY};
 use crate::mutants::Mutant;
 use crate::naive::{NaiveConsumer, NaiveRelay};
 use crate::network::Network;
@@ -148,17 +148,24 @@ fn consumer(world: &Arc<World>, database: &Database, app: App) -> Consumer<App> 
         .quarantine("quarantine")
         .decode(plain_json::decoder())
         .max_receive_count(NonZeroU32::new(MAX_RECEIVES).unwrap())
+        .circuit_breaker(!world.plan.is_breaker_off)
         .queue(queue);
-    let provider = || {
+    let builder = match world.plan.calls_per_second {
+        Some(rate) => builder.calls_per_second(rate),
+        None => builder,
+    };
+    let provider = |host| {
         let api = Arc::new(ProviderApi(Arc::clone(world)));
-        Provider::new("pending-calls", "https://provider.test", api).unwrap()
+        Provider::new("pending-calls", &format!("https://{host}.test"), api).unwrap()
     };
     let builder = match subscriber {
         Subscriber::Billing => builder.outbox(new_outbox(world, database.clone())).on(handlers::bill),
         Subscriber::Status => builder.on(handlers::update_status),
         Subscriber::Archive => builder.on(handlers::archive),
         Subscriber::Mail if !world.plan.is_measured() => builder.pending_calls("pending-calls").on(handlers::send_mail),
-        Subscriber::Payment | Subscriber::Mail => builder.http(provider()).on(handlers::call_provider),
+        Subscriber::Payment | Subscriber::Mail => {
+            builder.http(provider("provider")).http(provider(HEALTHY).named(HEALTHY)).on(handlers::call_provider)
+        }
         Subscriber::Receipts => {
             let builder = builder.on(handlers::write_receipt::<OrderBilled>);
             let builder = if version >= 2 { builder.on(handlers::write_receipt::<OrderBilled2>) } else { builder };

@@ -12,7 +12,7 @@ use oncebox::consumer::HandlerError;
 use oncebox::dynamodb::Item;
 use oncebox::effect::{Change, Effects, Insert, Upsert, UpsertNext};
 use oncebox::event::{Emit, Message};
-use oncebox::http::{HttpCall, Request};
+use oncebox::http::{HttpCall, OnUnknown, Request};
 use oncebox_testing::{item, number, text};
 use tokio::sync::Notify;
 
@@ -24,6 +24,11 @@ use crate::topology::Subscriber;
 use crate::world::{World, lock, pause};
 
 type Result<T> = std::result::Result<T, HandlerError>;
+
+/// The beginnings of accounts whose HTTP calls have an idempotency key, have none, or go to a provider that never fails.
+pub(crate) const WITH_KEY: &str = "a";
+pub(crate) const WITHOUT_KEY: &str = "keyless";
+pub(crate) const HEALTHY: &str = "healthy";
 
 /// The state of a consumer function.
 #[derive(Clone)]
@@ -135,7 +140,12 @@ pub(crate) async fn archive(event: Message<OrderPlaced>, app: App) -> Result<Eit
 pub(crate) async fn call_provider(event: Message<OrderPlaced>, app: App) -> Result<HttpCall> {
     app.receive(&event.0).await?;
     let request = Request::post(format!("/{}", app.subscriber.name())).body(event.0.name.as_str());
-    let call = HttpCall::idempotent(request, Duration::from_millis(KEY_LIFETIME));
+    let lifetime = Duration::from_millis(KEY_LIFETIME);
+    let call = match event.0.account.trim_end_matches(char::is_numeric) {
+        WITHOUT_KEY => HttpCall::not_idempotent(request, OnUnknown::Quarantine).not_executed_status([429, 503]),
+        HEALTHY => HttpCall::idempotent(request, lifetime).provider(HEALTHY),
+        _ => HttpCall::idempotent(request, lifetime),
+    };
     Ok(call.then(move |_response, _reads| {
         let update = count(app.subscriber, &event.0.name, &event.0);
         async move { Ok(Effects::new().update(update)) }

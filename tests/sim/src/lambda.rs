@@ -48,7 +48,8 @@ pub(crate) async fn consume(world: Arc<World>, subscriber: Subscriber) {
         None => (MAX_CONCURRENCY, functions::batch(subscriber)),
     };
     let slots = Arc::new(Semaphore::new(instances));
-    let idle: Arc<Mutex<Vec<ConsumerProcess>>> = Arc::default();
+    let warm = if world.plan.uses_all_instances { instances } else { 0 };
+    let idle = Arc::new(Mutex::new((0..warm).map(|_| Instance::start(&world, subscriber)).collect::<Vec<_>>()));
     loop {
         let slot = Arc::clone(&slots).acquire_owned().await.unwrap();
         let batch = world.queue(subscriber).receive(&world, size, window).await;
@@ -64,15 +65,26 @@ pub(crate) async fn consume(world: Arc<World>, subscriber: Subscriber) {
     }
 }
 
-async fn invoke(world: &Arc<World>, subscriber: Subscriber, batch: &[Message], idle: &Mutex<Vec<ConsumerProcess>>) {
-    let process = lock(idle).pop().filter(|process| !process.is_outdated());
-    let process = process.unwrap_or_else(|| ConsumerProcess::start(world, subscriber));
+/// A process of a consumer, and the second in which Lambda replaces it.
+struct Instance(ConsumerProcess, u64);
+
+impl Instance {
+    fn start(world: &Arc<World>, subscriber: Subscriber) -> Self {
+        let end = world.plan.process_lifetime.map_or(u64::MAX, |seconds| world.now() / 1000 + seconds);
+        Self(ConsumerProcess::start(world, subscriber), end)
+    }
+}
+
+async fn invoke(world: &Arc<World>, subscriber: Subscriber, batch: &[Message], idle: &Mutex<Vec<Instance>>) {
+    let instance =
+        lock(idle).pop().filter(|Instance(process, end)| !process.is_outdated() && world.now() / 1000 < *end);
+    let instance = instance.unwrap_or_else(|| Instance::start(world, subscriber));
     let response = run(world, Target::Consumer(subscriber), functions::timeout(subscriber), async {
         world.deliveries.fetch_add(batch.len() as u64, Ordering::Relaxed);
         for message in batch {
             world.note(&message.event, Some(subscriber), || format!("received, time {}", message.receives));
         }
-        process.handle(batch, &sqs_event(world, subscriber, batch)).await
+        instance.0.handle(batch, &sqs_event(world, subscriber, batch)).await
     });
     let Some(Some(failed)) = response.await else {
         for message in batch {
@@ -80,7 +92,11 @@ async fn invoke(world: &Arc<World>, subscriber: Subscriber, batch: &[Message], i
         }
         return;
     };
-    lock(idle).push(process);
+    if world.plan.uses_all_instances {
+        lock(idle).insert(0, instance);
+    } else {
+        lock(idle).push(instance);
+    }
     delete(world, subscriber, batch, &failed).await;
 }
 

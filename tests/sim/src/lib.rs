@@ -8,7 +8,7 @@
 //! * `network` (DynamoDB), `sns`, `sqs`, `lambda`, `streams` and `provider` (an HTTP API) replace the services.
 //! * `deployments` changes the handlers and the tables while the system runs.
 //! * `audit` compares the committed orders with the effects. It does not use the library.
-//! * `load` and `outages` measure what a failure costs, with the times in `latency`.
+//! * `load`, `outages` and `provider_outages` measure what a failure costs, with the times in `latency`.
 //! * [`Mutant`] is a naive design that the audit must catch, so that we know that it can.
 
 mod audit;
@@ -32,6 +32,7 @@ mod plain_json;
 mod plan;
 mod producer;
 mod provider;
+mod provider_outages;
 mod run;
 mod shrink;
 mod sns;
@@ -45,6 +46,7 @@ pub use load::{short_load_figure, write_load_table};
 pub use mutants::Mutant;
 pub use outages::write_outage_table;
 pub use plan::{Capacity, Failure, Fault, Plan, Target};
+pub use provider_outages::{OutageCost, provider_outage, write_provider_table};
 pub use run::{Report, explain, run};
 pub use shrink::shrink;
 pub use topology::{Subscriber, Topic};

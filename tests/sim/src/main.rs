@@ -7,7 +7,7 @@
 //! | `CALM=1` | single calls fail, but no service is down |
 //! | `MUTANT` | replaces a part of oncebox by a naive design, and stops when it is caught; `list` lists the names |
 //! | `LOAD=1` | simulates failures under load, and writes the table in `docs/reliability.md` |
-//! | `OUTAGES=1` | simulates long outages, and writes the table in `docs/reliability.md` |
+//! | `OUTAGES=1` | simulates long outages, and writes their tables in `docs/reliability.md`; `providers` runs only those of providers, and a key of their table prints that row |
 
 use std::env;
 use std::process::ExitCode;
@@ -17,7 +17,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use oncebox_sim::{Mutant, Plan, Problem, Report, explain, run, shrink, write_load_table, write_outage_table};
+use oncebox_sim::{
+    Mutant, Plan, Problem, Report, explain, provider_outage, run, shrink, write_load_table, write_outage_table,
+    write_provider_table,
+};
 use serde_json::{Map, Value, json};
 
 /// Seeds after which a mutant counts as not caught.
@@ -42,8 +45,13 @@ struct Totals {
 }
 
 fn main() -> ExitCode {
-    if setting::<u8>("OUTAGES").is_some() {
-        return if write_outage_table().unwrap() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    if let Some(outages) = setting::<String>("OUTAGES") {
+        if let Some(cost) = provider_outage(&outages) {
+            println!("{cost:?}");
+            return ExitCode::SUCCESS;
+        }
+        let is_good = outages == "providers" || write_outage_table().unwrap();
+        return if write_provider_table().unwrap() && is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     if setting::<u8>("LOAD").is_some() {
         return if write_load_table().unwrap() { ExitCode::SUCCESS } else { ExitCode::FAILURE };

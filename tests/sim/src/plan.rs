@@ -27,8 +27,16 @@ pub struct Plan {
     pub other_queues: Vec<Subscriber>,
     /// Whether the route of the orders has a second destination, [`Topic::Mails`].
     pub has_mail_topic: bool,
-    /// Replaces the usual settings of the consumers, which then all have standard queues.
+    /// Replaces the usual settings of the consumers, which then have standard queues, except for `other_queues`.
     pub capacity: Option<Capacity>,
+    /// Whether all processes of a consumer take turns, although fewer would be enough.
+    pub uses_all_instances: bool,
+    /// After how many seconds Lambda replaces a process.
+    pub process_lifetime: Option<u64>,
+    /// Whether calls have no circuit breaker.
+    pub is_breaker_off: bool,
+    /// The limit of calls that a process starts in a second.
+    pub calls_per_second: Option<f64>,
     /// What goes wrong.
     pub faults: Vec<Fault>,
 }
@@ -117,6 +125,9 @@ impl Plan {
             let share = if random.bool() { 1.0 } else { random.f64() };
             plan.faults.push(Fault { target, failure, from, until, share });
         }
+        plan.uses_all_instances = random.bool();
+        plan.process_lifetime = random.bool().then(|| spread(&mut random, 60, 7_200));
+        plan.calls_per_second = (random.u8(..4) == 0).then(|| 0.5 + 10.0 * random.f64());
         plan
     }
 
@@ -149,7 +160,7 @@ impl Plan {
 
     /// Returns whether a consumer has a FIFO queue.
     pub(crate) fn is_fifo(&self, subscriber: Subscriber) -> bool {
-        self.capacity.is_none() && subscriber.topic().is_fifo() != self.other_queues.contains(&subscriber)
+        (self.capacity.is_none() && subscriber.topic().is_fifo()) != self.other_queues.contains(&subscriber)
     }
 
     /// Returns the topic that fills a consumer's queue.

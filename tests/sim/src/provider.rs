@@ -7,11 +7,12 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use oncebox::http::{Response, Transport, TransportError};
 
+use crate::handlers::HEALTHY;
 use crate::plan::{Failure, Target};
 use crate::topology::Subscriber;
 use crate::world::{World, lock, pause};
 
-/// Requests that it handles at the same time.
+/// Requests that it handles at the same time, except in measurements under load.
 const CAPACITY: usize = 20;
 /// Milliseconds for which it remembers a key.
 pub(crate) const KEY_LIFETIME: u64 = 24 * 3_600_000;
@@ -39,7 +40,8 @@ impl Transport for ProviderApi {
 }
 
 async fn respond(world: &World, request: &reqwest::Request) -> Result<Response, TransportError> {
-    let failure = world.failure(Target::Provider);
+    let is_healthy = request.url().host_str().is_some_and(|host| host.starts_with(HEALTHY));
+    let failure = if is_healthy { None } else { world.failure(Target::Provider) };
     pause(5..50).await;
     match failure {
         Some(Failure::Refuses) if fastrand::bool() => return Err(TransportError::NotSent("refused".into())),
@@ -48,7 +50,7 @@ async fn respond(world: &World, request: &reqwest::Request) -> Result<Response, 
         Some(Failure::Hangs) => pending().await,
         _ => {}
     }
-    if lock(&world.provider).open >= CAPACITY {
+    if lock(&world.provider).open >= CAPACITY && world.plan.capacity.is_none() {
         return Ok(Response::new(503, ""));
     }
     lock(&world.provider).open += 1;

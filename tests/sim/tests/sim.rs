@@ -2,7 +2,9 @@
 
 use std::process::Command;
 
-use oncebox_sim::{Failure, Fault, Mutant, Plan, Problem, Subscriber, Target, explain, run, short_load_figure};
+use oncebox_sim::{
+    Failure, Fault, Mutant, Plan, Problem, Subscriber, Target, explain, provider_outage, run, short_load_figure,
+};
 
 /// Plans that are small enough for every run of the tests.
 fn plans() -> impl Iterator<Item = Plan> {
@@ -87,4 +89,11 @@ fn a_failure_under_load_costs_only_its_own_share() {
     ];
     let figures = limits.map(|(key, limit)| (key, short_load_figure(key), limit));
     assert!(figures.iter().all(|(_, figure, limit)| limit.contains(figure)), "{figures:?}");
+}
+
+#[test]
+fn a_provider_that_hangs_for_10_minutes_leaves_few_calls_to_an_operator() {
+    let [with, without] = ["hang", "no_breaker"].map(|key| provider_outage(key).unwrap());
+    assert_eq!((with.errors, without.errors, without.need_operator), (0, 0, 600));
+    assert!(with.need_operator <= 150 && with.recovery <= 30 * 60, "{with:?}");
 }
