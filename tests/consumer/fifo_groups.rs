@@ -110,14 +110,14 @@ async fn records_without_a_group_or_a_queue_keep_their_order() {
 }
 
 #[test]
-fn the_counters_of_producers_that_name_no_aggregate_are_not_compared() {
-    let event = |source: &str, sequence: u64, does| {
-        let attributes = format!(r#""{source}","sequence":"{sequence}""#);
+fn counters_are_compared_only_within_one_named_entity() {
+    let event = |source: &str, subject: &str, sequence: u64, does| {
+        let attributes = format!(r#""{source}","subject":"{subject}","sequence":"{sequence}""#);
         SqsMessage::body(event_json(&sequence.to_string(), "a", does).replace(r#""/test""#, &attributes)).group("g")
     };
-    for (source, second) in [("/b", "held_back"), ("/a", "applied")] {
+    for (source, subject, second) in [("/b", "s", "held_back"), ("/a", "", "held_back"), ("/a", "s", "applied")] {
         fifo_payments()
-            .when_batch([event("/a", 9, FailTemporarily), event(source, 2, Pay)])
+            .when_batch([event("/a", subject, 9, FailTemporarily), event(source, subject, 2, Pay)])
             .then_verdicts(["transient", second]);
     }
 }

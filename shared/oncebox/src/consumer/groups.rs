@@ -49,9 +49,10 @@ impl OrderedGroup<'_> {
         let aggregate = |entry: &Entry<'_>| {
             let event = entry.event()?;
             event.sequence?;
-            // Several producers share a counter only if they name the same aggregate.
-            let is_unnamed = event.aggregate_type.is_empty() || event.aggregate_id.is_empty();
-            Some((is_unnamed.then(|| event.source.clone()), event.aggregate_type.clone(), event.aggregate_id.clone()))
+            // Events that name no entity can have unrelated counters, and several producers share one only if they also name
+            // the entity's type.
+            let source = event.aggregate_type.is_empty().then(|| event.source.clone());
+            (!event.aggregate_id.is_empty()).then(|| (source, event.aggregate_type.clone(), event.aggregate_id.clone()))
         };
         let first = self.entries.first().and_then(aggregate);
         if first.is_some() && self.entries.iter().all(|entry| aggregate(entry) == first) {

@@ -39,11 +39,14 @@ fn sorted(aggregate: &[Item], need_order: impl Fn(&Item) -> bool) -> Vec<(usize,
     let sequence = |item: &Item| item.number::<u64>(names::SEQUENCE);
     let position = |item: &Item| item.string(names::STREAM_POSITION).map(Cow::into_owned);
     let mut all: Vec<(usize, &Item)> = aggregate.iter().enumerate().collect();
-    let places: Vec<_> = all.iter_mut().filter(|(_, item)| need_order(item)).collect();
+    let is_numbered = aggregate.iter().filter(|item| need_order(item)).all(|item| sequence(item).is_some());
+    // Without sequences, only the stream shows the order, and a row that it has missed keeps its place.
+    let has_order = |item: &Item| need_order(item) && (is_numbered || position(item).is_some());
+    let places: Vec<_> = all.iter_mut().filter(|(_, item)| has_order(item)).collect();
     let mut ordered: Vec<_> = places.iter().map(|place| **place).collect();
-    if ordered.iter().all(|(_, item)| sequence(item).is_some()) {
+    if is_numbered {
         ordered.sort_by_cached_key(|(_, item)| sequence(item));
-    } else if ordered.iter().all(|(_, item)| position(item).is_some()) {
+    } else {
         ordered.sort_by_cached_key(|(_, item)| position(item));
     }
     for (place, item) in places.into_iter().zip(ordered) {
