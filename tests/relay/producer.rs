@@ -96,6 +96,21 @@ fn an_outcome_that_stays_unknown_is_reported() {
         .then_item("accounts", ["a"], |account| assert_eq!(account["balance"], number(1)));
 }
 
+/// The first request may only be slow, and the condition can be true again when it arrives.
+#[test]
+fn a_false_condition_after_a_request_without_a_response_is_an_unknown_outcome() {
+    given()
+        .with_fault(Fault::RequestLost)
+        .with_fault(Fault::cancelled([CancelCode::ConditionalCheckFailed, CancelCode::None]))
+        .when_called(async |outbox| outbox.commit(transaction()).await)
+        .then_returned(|result| assert!(matches!(result, Err(CommitError::OutcomeUnknown { .. })), "{result:?}"))
+        // A throttled request has certainly ended.
+        .with_fault(Fault::Throttled)
+        .with_fault(Fault::cancelled([CancelCode::ConditionalCheckFailed, CancelCode::None]))
+        .when_called(async |outbox| outbox.commit(transaction()).await)
+        .then_returned(|result| assert!(matches!(result, Err(CommitError::ConditionFailed { .. })), "{result:?}"));
+}
+
 #[test]
 fn errors_say_whether_a_retry_can_help() {
     let create =

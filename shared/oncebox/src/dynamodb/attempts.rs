@@ -45,10 +45,6 @@ impl Backoff {
 pub(crate) struct FailedWrite {
     pub(crate) error: WriteError,
     /// Whether an earlier attempt may have been applied, so that a false condition can be the result of our own write.
-    #[cfg_attr(
-        not(feature = "consumer"),
-        allow(dead_code, reason = "only consumers compare the item with their event")
-    )]
     pub(crate) may_be_ours: bool,
 }
 

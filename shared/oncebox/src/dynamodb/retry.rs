@@ -117,9 +117,22 @@ impl Database {
     /// Every attempt has the same token, so the transaction is applied at most once, even if a response is lost. If an
     /// attempt had no definite result and no later attempt clarified it, the error is [`WriteError::OutcomeUnknown`].
     pub(crate) async fn transact(&self, actions: &[TransactWriteItem], deadline: Deadline) -> Result<(), WriteError> {
+        self.transact_noting_doubt(actions, deadline).await.map_err(|failed| failed.error)
+    }
+
+    /// Sends a transaction like [`transact`](Self::transact), and says after a false condition whether an earlier attempt can
+    /// still commit. DynamoDB does not remember the token of a cancelled transaction, so it would evaluate that one anew.
+    pub(crate) async fn transact_noting_doubt(
+        &self,
+        actions: &[TransactWriteItem],
+        deadline: Deadline,
+    ) -> Result<(), FailedWrite> {
         let token = self.new_id().to_string();
-        let sent = self.retry(deadline, actions.len(), || self.store.transact(actions.to_vec(), &token));
-        sent.await.map_err(|failed| failed.error.in_tables(actions.iter().filter_map(table_of)))
+        let sent = self.retry(deadline, actions.len(), || self.store.transact(actions.to_vec(), &token)).await;
+        sent.map_err(|failed| FailedWrite {
+            error: failed.error.in_tables(actions.iter().filter_map(table_of)),
+            ..failed
+        })
     }
 
     /// Sends an idempotent update until DynamoDB confirms or rejects it, or until `deadline`.

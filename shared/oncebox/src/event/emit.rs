@@ -98,6 +98,10 @@ impl Emit {
         self
     }
 
+    pub(crate) fn event_type(&self) -> &str {
+        self.event_type
+    }
+
     pub(crate) fn route_name(&self) -> &str {
         self.route.as_deref().unwrap_or(self.aggregate_type)
     }

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::error::Elapsed;
 
 use super::{Destination, Routes, Row, Transaction};
-use crate::dynamodb::{CancelCode, Database, Item, StoreError, Table, WriteError, check_size};
+use crate::dynamodb::{CancelCode, Database, FailedWrite, Item, StoreError, Table, WriteError, check_size};
 use crate::event::Emit;
 use crate::inbox::{IdempotentRequest, InboxTable, RepeatedRequest};
 use crate::telemetry::redacted_debug;
@@ -231,10 +231,11 @@ impl Outbox {
         }
         check_size(&actions).map_err(CommitError::Invalid)?;
         let deadline = Deadline::after(self.database.now(), self.commit_timeout);
-        let sent = tokio::time::timeout(self.commit_timeout, database.transact(&actions, deadline)).await;
+        let sent = tokio::time::timeout(self.commit_timeout, database.transact_noting_doubt(&actions, deadline)).await;
+        let is_in_doubt = matches!(sent, Ok(Err(FailedWrite { may_be_ours: true, .. })));
         let no_response =
             |elapsed: Elapsed| Err(WriteError::OutcomeUnknown { code: "timeout".to_owned(), source: elapsed.into() });
-        match sent.unwrap_or_else(no_response) {
+        match sent.map_or_else(no_response, |sent| sent.map_err(|failed| failed.error)) {
             Ok(()) => {
                 self.publish(rows, Deadline::after(self.database.now(), DIRECT_TIME)).await;
                 Ok(Committed { event_ids })
@@ -243,6 +244,12 @@ impl Outbox {
                 let last = reasons.last();
                 if let Some(repeated) = request.as_ref().and_then(|request| request.repeated(last?)) {
                     return Err(repeated.into());
+                }
+                // Unlike the row of a request, which stays, a condition can be true again when a slow attempt arrives.
+                if is_in_doubt {
+                    let source = WriteError::Cancelled(reasons).into();
+                    let source = WriteError::OutcomeUnknown { code: "timeout".to_owned(), source };
+                    return Err(CommitError::OutcomeUnknown { event_ids, source });
                 }
                 let failed = |code: &CancelCode| *code == CancelCode::ConditionalCheckFailed;
                 let index = reasons.iter().position(|reason| failed(&reason.code));
@@ -275,6 +282,11 @@ impl Outbox {
             return CommitError::Busy { waited, source: error.into() };
         }
         CommitError::Unavailable(error)
+    }
+
+    /// Returns why the routes of this deployment cannot publish an event, if they have none for it.
+    pub(crate) fn missing_route(&self, event: &Emit) -> Option<String> {
+        self.routes.missing(event.route_name(), event.event_type())
     }
 
     /// Returns a new row and the action that adds it to the outbox, or what is wrong with the event, without payload.

@@ -49,11 +49,8 @@ impl Routes {
     pub(super) fn check(&self, row: &Row) -> Result<(), String> {
         let event_type = &row.event_type;
         let destinations = self.destinations_of(row);
-        if destinations.is_empty() && !self.0.is_empty() {
-            return Err(format!(
-                "{event_type} has no route: the routes have neither {:?} nor the default \"*\"",
-                row.route
-            ));
+        if let Some(problem) = self.missing(&row.route, event_type) {
+            return Err(problem);
         }
         let bytes = row.message_bytes();
         let max_bytes = destinations.iter().map(Destination::max_bytes).min().unwrap_or(TOPIC_BYTES);
@@ -74,6 +71,12 @@ impl Routes {
             }
         }
         Ok(())
+    }
+
+    /// Returns the error of an event without a route. An outbox that does not know the routes accepts every event.
+    pub(super) fn missing(&self, route: &str, event_type: &str) -> Option<String> {
+        (!self.0.is_empty() && self.destinations(route, event_type).is_empty())
+            .then(|| format!("{event_type} has no route: the routes have neither {route:?} nor the default \"*\""))
     }
 }
 
