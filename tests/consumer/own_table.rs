@@ -1,18 +1,20 @@
 //! The inbox in a table that has the user's data and the user's attribute names.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use oncebox::config::Reader;
-use oncebox::consumer::{Config, Consumer, HandlerError};
+use oncebox::consumer::{Config, Consumer, HandlerError, Verdict};
 use oncebox::effect::Effects;
 use oncebox::event::Message;
 use oncebox::http::{HttpCall, OnUnknown, Provider, Request};
 use oncebox::inbox::{IdempotentRequest, InboxTable};
 use oncebox::outbox::{CommitError, Outbox, Transaction};
-use oncebox_testing::{MemoryStore, ScriptedTransport, database, text};
+use oncebox::time::Deadline;
+use oncebox_testing::{MemoryStore, ScriptedTransport, SqsBatch, database, item, text};
 
 use crate::fixture::Does::Pay;
-use crate::fixture::{Payment, builder, given, handle, paid, payment};
+use crate::fixture::{Function, Payment, builder, event_json, given, handle, paid, payment};
 
 fn app() -> InboxTable {
     InboxTable::new("app").keys("PK", "SK").ttl("ttl")
@@ -101,4 +103,59 @@ fn rows_from_before_the_sort_key_was_named_still_count() {
         .then_verdicts(["duplicate", "applied"])
         .redelivered()
         .then_duplicate();
+}
+
+/// The inbox before and after a deployment names the sort key of its table.
+fn layouts() -> [[InboxTable; 2]; 2] {
+    let (unnamed, named) = (InboxTable::new("app"), InboxTable::new("app").keys("pk", "sk"));
+    [[unnamed.clone(), named.clone()], [named, unnamed]]
+}
+
+#[tokio::test(start_paused = true)]
+async fn naming_the_sort_key_or_rolling_that_back_applies_no_copy() {
+    for [before, after] in layouts() {
+        let function = Function::new();
+        let database = database(function.memory.clone().table("app", ["pk", "sk"]));
+        let deadline = Deadline::after(database.now(), Duration::from_secs(5));
+        let consumer = |inbox| Consumer::new("payments", database.clone()).inbox_in(inbox).on(handle).build().unwrap();
+        let (before, after) = (consumer(before), consumer(after));
+        let [first, second] = ["0190a3e4-7b1c-4def-8a00-000000000001", "2"].map(|id| event_json(id, "a", Pay));
+        for (consumer, body, expected) in [
+            (&before, &first, Verdict::Applied),
+            (&after, &first, Verdict::Duplicate),
+            (&after, &second, Verdict::Applied),
+            (&before, &second, Verdict::Duplicate),
+        ] {
+            let batch = SqsBatch::standard("q").record("m", body).to_json();
+            assert_eq!(consumer.clone().dry_run([&**body], deadline).await.remove(0), expected);
+            assert_eq!(consumer.process(&batch, deadline).await.unwrap()[0].verdict, expected);
+        }
+        assert_eq!(function.paid("a"), 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn naming_the_sort_key_or_rolling_that_back_repeats_no_request() {
+    for [before, after] in layouts() {
+        let database = database(MemoryStore::new().table("app", ["pk", "sk"]));
+        let commit = async |inbox| {
+            let request = IdempotentRequest::new("api", "client", &"k-1".parse().unwrap(), "body");
+            let transaction =
+                Transaction::new().idempotent(request).emit(Payment { account: "a".into(), handler: Pay });
+            Outbox::new(database.clone(), "outbox", "/test").inbox_in(inbox).commit(transaction).await
+        };
+        commit(before).await.unwrap();
+        assert!(matches!(commit(after).await, Err(CommitError::AlreadyCommitted { .. })));
+    }
+}
+
+#[test]
+fn an_item_with_the_key_of_the_other_layout_is_not_an_inbox_row() {
+    let id = "0190a3e4-7b1c-4def-8a00-000000000001";
+    given()
+        .table("app", ["pk", "sk"])
+        .item("app", item([("pk", text(id)), ("sk", text("payments"))]))
+        .consumer(|kit| builder(kit).inbox_in(InboxTable::new("app").keys("pk", "sk")).on(handle).build())
+        .when(payment("a", Pay).id(id))
+        .then_applied();
 }

@@ -8,6 +8,8 @@ use crate::telemetry::{redacted_debug, without_values};
 /// The attribute in which a [`CancelReason`] keeps its message.
 const MESSAGE: &str = "oncebox:message";
 
+const INVALID_TABLE_NAME: &str = "table name";
+
 pub(crate) type BoxError = Box<dyn StdError + Send + Sync + 'static>;
 
 /// A read or a batch delete that failed.
@@ -47,7 +49,7 @@ pub enum WriteError {
     /// later request can succeed.
     #[error("DynamoDB did not accept the write ({code})")]
     Unavailable {
-        /// The service's error code, or `connection`, `request`, `configuration` or `encryption`.
+        /// The service's error code, or `connection`, `request`, `configuration`, `encryption` or `table name`.
         code: String,
         /// The SDK's error.
         #[source]
@@ -185,6 +187,7 @@ fn advice(code: &str) -> Option<&'static str> {
         "UnrecognizedClientException" | "InvalidSignatureException" | "MissingAuthenticationTokenException" => {
             Some("; check that the credentials are valid")
         }
+        INVALID_TABLE_NAME => Some("; one of these is no valid name of a table, so check the function's settings"),
         "encryption" => Some("; check that their KMS keys exist and are enabled"),
         "configuration" => {
             Some("; check that a Region and credentials are set, for example in AWS_REGION and AWS_PROFILE")
@@ -193,9 +196,23 @@ fn advice(code: &str) -> Option<&'static str> {
     }
 }
 
+/// Returns whether DynamoDB accepts the text as the name or the ARN of a table.
+fn is_table_name(text: &str) -> bool {
+    let name = text.strip_prefix("arn:").and_then(|arn| arn.split_once(":table/")).map_or(text, |(_, name)| name);
+    (3..=255).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte))
+}
+
 impl WriteError {
+    /// Returns whether DynamoDB has rejected a request because the table has other key attributes.
+    pub(crate) fn is_wrong_key(&self) -> bool {
+        let mut messages = std::iter::successors(self.source(), |&error| error.source()).map(ToString::to_string);
+        matches!(self, Self::Rejected { .. })
+            && messages
+                .any(|message| message.contains("Missing the key") || message.contains("does not match the schema"))
+    }
+
     /// Returns whether a retry within seconds cannot help.
-    pub(super) fn is_lasting(&self) -> bool {
+    pub(crate) fn is_lasting(&self) -> bool {
         match self {
             Self::Rejected { .. } => true,
             Self::Unavailable { code, .. } => advice(code).is_some(),
@@ -226,10 +243,15 @@ impl WriteError {
 
     /// Adds the names of the tables to the message.
     pub(super) fn in_tables<'a>(self, tables: impl IntoIterator<Item = &'a str>) -> Self {
-        let tables = || Vec::from_iter(BTreeSet::from_iter(tables)).join(", ");
+        let names = BTreeSet::from_iter(tables);
+        let tables = || Vec::from_iter(names.iter().copied()).join(", ");
         let context = |code: &str, source| Box::new(InTables { tables: tables(), code: code.to_owned(), source });
         match self {
             Self::Cancelled(reasons) => Self::Cancelled(reasons),
+            // Such as a placeholder that a template has not filled in. Like a missing table, this ends with a deployment.
+            Self::Rejected { source, .. } if !names.iter().copied().all(is_table_name) => {
+                Self::Unavailable { source: context(INVALID_TABLE_NAME, source), code: INVALID_TABLE_NAME.to_owned() }
+            }
             Self::Rejected { code, source } => Self::Rejected { source: context(&code, source), code },
             Self::Unavailable { code, source } => Self::Unavailable { source: context(&code, source), code },
             Self::OutcomeUnknown { code, source } => Self::OutcomeUnknown { source: context(&code, source), code },

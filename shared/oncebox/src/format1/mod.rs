@@ -17,4 +17,4 @@ mod store;
 
 pub(crate) use identity::{BodyHash, CONTENT_HASH, event_key, is_key_of, quarantine_key, request_key, row_key};
 pub(crate) use rows::{StoredCall, copy, upgrade_quarantined};
-pub(crate) use store::{Mirror, detect, mirror};
+pub(crate) use store::{Mirror, detect, inbox, mirror};

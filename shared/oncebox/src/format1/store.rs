@@ -3,9 +3,11 @@
 //! No function has the permission to describe a table. The layer therefore sends requests unchanged until DynamoDB
 //! refuses their key, and only then asks whether the table has the keys `pk` and `sk`. The answer must be certain: a
 //! table without a sort key would accept a translated row too, and then not recognise its event.
+//!
+//! A user's table with the keys `pk` and `sk` looks the same, so its inbox rows have format 1 until a deployment names the
+//! sort key, and again after a rollback. Before a row is added to such a table, the layer reads the key of the other layout.
 
-use std::error::Error;
-use std::iter;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use aws_sdk_dynamodb::error::BuildError;
@@ -15,18 +17,35 @@ use futures::future::BoxFuture;
 use super::identity::{BODY_HASH, CONTENT_HASH, request_key, row_key};
 use super::rows::{RESPONSE, copy, upgrade};
 use crate::dynamodb::attributes::{Attributes, strings};
-use crate::dynamodb::{CancelCode, Database, Item, Page, Query, Store, StoreError, WriteError};
+use crate::dynamodb::{CancelCode, CancelReason, Database, Item, Page, Query, Store, StoreError, WriteError};
 use crate::event::sha256_hex;
 use crate::inbox::SORT_KEY_VALUE;
 
-/// Returns a database for which `table`, an inbox or a table of pending calls, can have either format.
+/// Every inbox row has it, in both formats.
+const PROCESSED_AT: &str = "processed_at";
+
+/// Returns a database for which `table`, a table of pending calls, can have either format.
 pub(crate) fn detect(database: &Database, table: &str) -> Database {
-    database.with_layer(|inner| Layer { inner, table: table.to_owned(), mode: OnceLock::new() })
+    layer(database, table, OnceLock::new(), false)
+}
+
+/// Returns a database for an inbox whose keys may be `pk` and `sk`. It finds the rows of both layouts.
+pub(crate) fn inbox(database: &Database, table: &str, names_sort_key: bool) -> Database {
+    layer(database, table, if names_sort_key { Mode::SortKeyNamed.into() } else { OnceLock::new() }, true)
+}
+
+fn layer(database: &Database, table: &str, mode: OnceLock<Mode>, reads_other_layout: bool) -> Database {
+    database.with_layer(|inner| Layer {
+        inner,
+        table: table.to_owned(),
+        mode,
+        reads_other_layout: reads_other_layout.into(),
+    })
 }
 
 /// Returns a database that keeps the rows of the inbox `table` in an inbox of format 1 too, and finds them in either.
 pub(crate) fn mirror(database: &Database, table: &str, mirror: Mirror) -> Database {
-    database.with_layer(|inner| Layer { inner, table: table.to_owned(), mode: Mode::Mirrored(mirror).into() })
+    layer(database, table, Mode::Mirrored(mirror).into(), false)
 }
 
 /// An inbox of format 1 that is being replaced, and the attribute names of the new inbox.
@@ -43,12 +62,16 @@ struct Layer {
     table: String,
     /// Empty until a response has shown the format.
     mode: OnceLock<Mode>,
+    /// False for pending calls, and for a role that can write its rows but cannot read those of the other layout.
+    reads_other_layout: AtomicBool,
 }
 
 #[derive(Debug)]
 enum Mode {
     Current,
     Format1,
+    /// The current format, in a table with the keys `pk` and `sk`.
+    SortKeyNamed,
     Mirrored(Mirror),
 }
 
@@ -65,7 +88,7 @@ impl Store for Layer {
     ) -> BoxFuture<'a, Result<(), WriteError>> {
         match self.mode.get() {
             Some(Mode::Current) => self.inner.transact(actions, token),
-            Some(Mode::Format1) => Box::pin(self.transact_translated(actions, token)),
+            Some(Mode::Format1 | Mode::SortKeyNamed) => Box::pin(self.transact_unless_in_other_layout(actions, token)),
             Some(Mode::Mirrored(mirror)) => Box::pin(self.transact_mirrored(mirror, actions, token)),
             None => match self.find_row(&mut actions) {
                 Some((index, pk, _)) => Box::pin(self.transact_first(actions, token, index, pk)),
@@ -87,7 +110,12 @@ impl Store for Layer {
     fn get<'a>(&'a self, table: &'a str, key: Item) -> BoxFuture<'a, Result<Option<Item>, StoreError>> {
         match (self.mode.get(), self.partition_key(table, &key)) {
             (Some(Mode::Current), _) | (_, None) => self.inner.get(table, key),
-            (Some(Mode::Format1), Some(pk)) => Box::pin(self.get_translated(table, pk)),
+            (Some(Mode::Format1), Some(pk)) => {
+                Box::pin(async move { self.or_other_layout(self.get_translated(table, pk.clone()).await?, &pk).await })
+            }
+            (Some(Mode::SortKeyNamed), Some(pk)) => {
+                Box::pin(async move { self.or_other_layout(self.inner.get(table, key).await?, &pk).await })
+            }
             (Some(Mode::Mirrored(mirror)), Some(pk)) => Box::pin(async move {
                 match self.inner.get(table, key).await? {
                     None => self.get_translated(&mirror.old_table, pk).await,
@@ -138,6 +166,9 @@ impl Layer {
             Some(Mode::Current) => None,
             Some(Mode::Mirrored(mirror)) if *mirror.old_table == *table && row.string("sk")? != SORT_KEY_VALUE => None,
             Some(Mode::Mirrored(mirror)) => row.string(&mirror.partition_key),
+            Some(Mode::SortKeyNamed) => {
+                row.string("pk").filter(|_| row.string("sk").is_some_and(|sk| sk == SORT_KEY_VALUE))
+            }
             Some(Mode::Format1) | None => row.string("pk").filter(|_| !row.contains_key("sk")),
         }?;
         let has_owner = pk.split_once('#').is_some_and(|(owner, key)| !owner.is_empty() && !key.is_empty());
@@ -156,8 +187,8 @@ impl Layer {
         if self.mode.set(Mode::Format1).is_ok() {
             tracing::warn!(
                 table = self.table,
-                "the table has the keys pk and sk, so it is used in stored format 1; if you set INBOX_SORT_KEY later, \
-                 set FORMAT_1_INBOX_TABLE to this table too, or its rows are hidden"
+                "the table has the keys pk and sk, so it is used in stored format 1; if it is a table of your own, \
+                 set INBOX_SORT_KEY, and FORMAT_1_INBOX_TABLE to this table for one inbox window"
             );
         }
     }
@@ -166,7 +197,9 @@ impl Layer {
         match self.inner.get(&self.table, key).await {
             // A read succeeds only with exactly the keys of the table.
             Err(error) if error.code == "ValidationException" => {
-                self.get_translated(&self.table, pk).await.inspect(|_| self.found_format_1()).or(Err(error))
+                let row = self.get_translated(&self.table, pk.clone()).await.or(Err(error))?;
+                self.found_format_1();
+                self.or_other_layout(row, &pk).await
             }
             result => result,
         }
@@ -193,7 +226,74 @@ impl Layer {
             return Err(error);
         }
         self.found_format_1();
-        self.transact_translated(actions, token).await
+        self.transact_unless_in_other_layout(actions, token).await
+    }
+
+    /// Reads the inbox row that a deployment with the other layout would have written.
+    async fn get_other_layout(&self, pk: &str, is_request: bool) -> Result<Option<Item>, StoreError> {
+        if !self.reads_other_layout.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        let key = match self.mode.get() {
+            Some(Mode::SortKeyNamed) if is_request => request_key(pk),
+            Some(Mode::SortKeyNamed) => row_key(pk),
+            _ => strings([("pk", pk), ("sk", SORT_KEY_VALUE)]),
+        };
+        // An item of the user can have the same key.
+        let mut row = self.inner.get(&self.table, key).await?.filter(|row| row.contains_key(PROCESSED_AT));
+        row.iter_mut().for_each(|row| upgrade(row, pk));
+        Ok(row)
+    }
+
+    async fn or_other_layout(&self, row: Option<Item>, pk: &str) -> Result<Option<Item>, StoreError> {
+        match row {
+            None => self
+                .get_other_layout(pk, false)
+                .await
+                .or_else(|error| if is_denied(&error) { Ok(None) } else { Err(error) }),
+            found => Ok(found),
+        }
+    }
+
+    /// Reports a row of the other layout as the false condition of the inbox action. A role that the templates limit to
+    /// the keys of its consumer cannot read a key of format 1, but has never written one either.
+    async fn transact_unless_in_other_layout(
+        &self,
+        actions: Vec<TransactWriteItem>,
+        token: &str,
+    ) -> Result<(), WriteError> {
+        let mut was_denied = false;
+        for (index, action) in actions.iter().enumerate() {
+            let Some(pk) = self.inbox_row_of(action) else { continue };
+            let is_request = action.put.as_ref().is_some_and(|put| put.item.contains_key(RESPONSE));
+            match self.get_other_layout(&pk, is_request).await {
+                Ok(None) => {}
+                Ok(item) => {
+                    let mut reasons = vec![CancelReason::new(CancelCode::None); actions.len()];
+                    reasons.splice(index..=index, [CancelReason { code: CancelCode::ConditionalCheckFailed, item }]);
+                    return Err(WriteError::Cancelled(reasons));
+                }
+                Err(error) if is_denied(&error) => was_denied = true,
+                Err(error) => return Err(WriteError::Unavailable { code: error.code.clone(), source: error.into() }),
+            }
+        }
+        match self.mode.get() {
+            Some(Mode::SortKeyNamed) => self.inner.transact(actions, token).await?,
+            _ => self.transact_translated(actions, token).await?,
+        }
+        self.reads_other_layout.fetch_and(!was_denied, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Returns the partition key of the inbox row that `action` adds or checks.
+    fn inbox_row_of(&self, action: &TransactWriteItem) -> Option<String> {
+        if let Some(put) = &action.put {
+            let is_inbox_row = [PROCESSED_AT, CONTENT_HASH].iter().all(|name| put.item.contains_key(*name));
+            return self.partition_key(&put.table_name, &put.item).filter(|_| is_inbox_row);
+        }
+        let check = action.condition_check.as_ref()?;
+        let is_inbox_check = check.condition_expression.starts_with("attribute_not_exists(");
+        self.partition_key(&check.table_name, &check.key).filter(|_| is_inbox_check)
     }
 
     /// Sends two puts that differ only in `sk` and whose conditions are never true. Without that sort key, they name
@@ -257,9 +357,8 @@ impl Layer {
     /// Returns the partition key and the action for the old table, if `action` adds or checks an inbox row.
     fn mirrored(&self, mirror: &Mirror, action: &TransactWriteItem) -> Option<(String, TransactWriteItem)> {
         let (table, absent) = (mirror.old_table.to_string(), Some("attribute_not_exists(pk)".to_owned()));
+        let pk = self.inbox_row_of(action)?;
         if let Some(put) = &action.put {
-            let is_inbox_row = ["processed_at", CONTENT_HASH].iter().all(|name| put.item.contains_key(*name));
-            let pk = self.partition_key(&put.table_name, &put.item).filter(|_| is_inbox_row)?;
             let mut put = put.clone();
             (put.table_name, put.condition_expression, put.expression_attribute_names) = (table, absent, None);
             copy(&mut put.item, [(&*mirror.ttl, "expires_at")]);
@@ -267,8 +366,6 @@ impl Layer {
             return Some((pk, TransactWriteItem::builder().put(put).build()));
         }
         let mut check = action.condition_check.clone()?;
-        let is_inbox_check = check.condition_expression.starts_with("attribute_not_exists(");
-        let pk = self.partition_key(&check.table_name, &check.key).filter(|_| is_inbox_check)?;
         (check.table_name, check.condition_expression, check.expression_attribute_names) = (table, absent?, None);
         check.key = row_key(&pk);
         Some((pk, TransactWriteItem::builder().condition_check(check).build()))
@@ -278,6 +375,10 @@ impl Layer {
     fn token(&self, token: &str, purpose: &str) -> String {
         sha256_hex(&format!("{token} {} {purpose}", self.table)).chars().take(36).collect()
     }
+}
+
+fn is_denied(error: &StoreError) -> bool {
+    error.code == "AccessDeniedException"
 }
 
 /// Gives a row, or its key, the primary key of format 1.
@@ -306,9 +407,7 @@ fn refuses_key(error: &WriteError, index: usize) -> bool {
         WriteError::Cancelled(reasons) => {
             reasons.get(index).is_some_and(|reason| reason.code == CancelCode::ValidationError)
         }
-        WriteError::Rejected { .. } => iter::successors(error.source(), |&error| error.source())
-            .map(ToString::to_string)
-            .any(|message| message.contains("Missing the key") || message.contains("does not match the schema")),
+        WriteError::Rejected { .. } => error.is_wrong_key(),
         WriteError::Unavailable { .. } | WriteError::OutcomeUnknown { .. } => false,
     }
 }

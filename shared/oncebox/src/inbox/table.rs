@@ -75,7 +75,8 @@ impl InboxTable {
     /// Names an inbox of stored format 1 (keys `pk` and `sk`) that this table replaces. Every commit then writes to both,
     /// and a row in either makes the event a duplicate. Remove the old table after the inbox window has passed.
     ///
-    /// It can be this table, if you name its sort key only after it was in use.
+    /// It can be this table, if you name its sort key only after it was in use. Deployments with and without the name can
+    /// then run side by side.
     pub fn replacing_format_1(self, old_table: impl Into<Arc<str>>) -> Self {
         Self { replaces: Some(old_table.into()), ..self }
     }
@@ -85,9 +86,12 @@ impl InboxTable {
         let Self { name, partition_key, ttl, replaces, .. } = self.clone();
         match replaces.filter(|old_table| *old_table != name || self.sort_key.is_some()) {
             Some(old_table) => format1::mirror(database, &name, Mirror { old_table, partition_key, ttl }),
+            None if (&*partition_key, self.sort_key.as_deref()) == ("pk", Some("sk")) => {
+                format1::inbox(database, &name, true)
+            }
             // Such a table has the user's items too, whose keys must never be translated.
             None if self.sort_key.is_some() => database.clone(),
-            None => format1::detect(database, &name),
+            None => format1::inbox(database, &name, false),
         }
     }
 
