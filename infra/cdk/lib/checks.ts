@@ -113,8 +113,8 @@ export function* replayWindowProblems(about: Construct, settings: Settings, keep
   if (!settings.REPLAY_WINDOW_DAYS && needed <= window && window < needed + keepDays) {
     const warning =
       `a replay can send events that are too old for this consumer's inbox, and they are quarantined; in its environment, set ` +
-      `REPLAY_WINDOW_DAYS to ${keepDays} and INBOX_WINDOW_DAYS to at least ${needed + keepDays}. If it is already deployed like this, ` +
-      'read docs/how-to/replay.md first';
+      `REPLAY_WINDOW_DAYS to ${keepDays} and INBOX_WINDOW_DAYS to at least ${needed + keepDays}. Events older than 90 days ` +
+      'also need INBOX_WINDOW_RAISED; see docs/how-to/replay.md';
     yield { id: 'replayWindow', warning, about };
   }
 }

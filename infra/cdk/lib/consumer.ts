@@ -29,6 +29,9 @@ import type { Outbox } from './outbox';
 import { operatorGrantee, senderArn, withOwnRoles } from './senders';
 import { createInboxTable, createPendingCallsTable, createQuarantineTable, requireKeys } from './tables';
 
+/** The same as `oncebox::operations::DEFAULT_RETRY_HOURS`. */
+const DEFAULT_RETRY_HOURS = 48;
+
 const HOUR = 3600;
 const DAY = 24 * HOUR;
 /** The highest limits of SQS, so that the consumer decides how long a message is retried. They are also the library's defaults. */
@@ -224,7 +227,7 @@ export class Consumer extends Construct {
       this.fail('deadLetterQueue is only for a queue of another app; name it in the deadLetterQueue of the queue');
     }
     this.deadLetterQueue = this.queue instanceof sqs.Queue ? this.queue.deadLetterQueue?.queue : props.deadLetterQueue;
-    const queue = this.checkQueue(visibility, Number(environment.RETRY_HOURS ?? 48));
+    const queue = this.checkQueue(visibility, Number(environment.RETRY_HOURS ?? DEFAULT_RETRY_HOURS));
     if (props.topic || props.eventBus) {
       this.deadLetterQueue ??= this.createDeadLetterQueue(this.queue.fifo);
       if (props.topic) this.subscribe(props.topic, this.deadLetterQueue, props.eventTypes);

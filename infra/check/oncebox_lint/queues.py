@@ -5,8 +5,8 @@ from .system import System
 from .values import Json, as_dict
 
 DAY = 86_400
-# The default of the library.
-QUEUE_RETENTION_DAYS = 14
+# The defaults of the library.
+QUEUE_RETENTION_DAYS, DEFAULT_RETRY_HOURS = 14, 48
 # The delay of a retry doubles up to this many seconds, and a random part of it is left out.
 LONGEST_DELAY, JITTER = 900, 0.25
 # What AWS uses if the template states nothing.
@@ -64,7 +64,7 @@ def _receive_count(system: System, function: str, queue: str, properties: Json) 
     if not count:
         return
     redrive = (queue, "Properties", "RedrivePolicy")
-    hours = system.number(system.settings(function).get("RETRY_HOURS"), 48)
+    hours = system.number(system.settings(function).get("RETRY_HOURS"), DEFAULT_RETRY_HOURS)
     kept = system.number(properties.get("MessageRetentionPeriod"), DEFAULT_RETENTION)
     if hours and count < _deliveries(hours * 3600, JITTER):
         yield redrive, (

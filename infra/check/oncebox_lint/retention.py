@@ -29,7 +29,7 @@ def inbox_window(system: System) -> Problems:
         if window < needed:
             yield (*path, "INBOX_WINDOW_DAYS"), (
                 f"the inbox window of {function} is {window:g} days, and an event that is delivered again after {needed:g} would be "
-                f"applied twice; set INBOX_WINDOW_DAYS to at least {needed:g}"
+                f"quarantined or applied twice; set INBOX_WINDOW_DAYS to at least {needed:g}"
             )
 
 
@@ -46,7 +46,7 @@ def replay_window(system: System) -> Problems:
             yield (function, "Properties", "Environment", "Variables"), (
                 f"an outbox keeps events for {kept:g} days, so a replay can send some that are too old for the inbox of {function}, "
                 f"and they are quarantined; set REPLAY_WINDOW_DAYS to {kept:g} and INBOX_WINDOW_DAYS to at least {kept + delivery:g}. "
-                "If it is already deployed like this, read docs/how-to/replay.md first"
+                f"Events older than {INBOX_WINDOW_DAYS} days also need INBOX_WINDOW_RAISED; see docs/how-to/replay.md"
             )
 
 

@@ -83,8 +83,9 @@ class Project:
         for name in sorted(self._names.tables.keys() - {"inbox", "outbox"}):
             pages = self._aws["dynamodb"].get_paginator("scan").paginate(TableName=self._names.tables[name], ConsistentRead=True)
             for item in pages.search("Items"):
-                # The tool records its actions in the quarantine table.
-                if name != "quarantine" or not item.get("pk", {}).get("S", "").startswith("audit#"):
+                # The quarantine table also has the tool's record of its actions, and the state of redelivered messages.
+                is_record = item.get("pk", {}).get("S", "").startswith("audit#") or item.get("sk") == {"S": "message"}
+                if name != "quarantine" or not is_record:
                     print(f"  {name}: {item_as_json(item)}")
         print(flush=True)
 

@@ -5,6 +5,7 @@
 
 pub use crate::call::pending::{PendingCall, PendingCallError, PendingCalls, Resolution};
 pub use crate::call::state::{Advice, CallState};
+pub use crate::consumer::config::DEFAULT_RETRY_HOURS;
 pub use crate::consumer::schedule::retry_delay::check_receive_count;
 #[cfg(feature = "aws")]
 pub use crate::entry::{EnvParts, Invoke, Wired};

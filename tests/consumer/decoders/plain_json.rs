@@ -169,7 +169,7 @@ fn messages_that_share_a_failing_event_are_each_quarantined_once() {
     let scenario = decoding([list_decoder()])
         .when_batch([list("2"), list("3")])
         .then_quarantined(Reason::Permanent, "2 events, and later ones may have failed too, so do not discard it");
-    assert_eq!(scenario.kit().memory().items("quarantine").len(), 2);
+    assert_eq!(scenario.quarantined().len(), 2);
 }
 
 #[tokio::test]

@@ -86,7 +86,7 @@ async fn an_edited_message_is_redriven_with_its_attributes_of_any_size() {
         let expected =
             [("id", "e-1"), ("note", &note)].map(|(name, value)| (name.into(), MessageAttribute::string(value)));
         assert_eq!((sent.body, sent.original_attributes), (edited.body, Some(expected.into())));
-        assert!(function.memory.items("quarantine").is_empty(), "{bytes}");
+        assert!(function.memory.items("quarantine").iter().all(|row| row.contains_key("closed_at")), "{bytes}");
     }
 }
 

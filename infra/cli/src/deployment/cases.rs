@@ -23,6 +23,9 @@ pub(crate) struct Case {
     pub(crate) id: String,
     pub(crate) owner: String,
     pub(crate) reason: String,
+    /// Stays the same after an edit. Lists of earlier versions lack it.
+    #[serde(default)]
+    pub(crate) first_failed_at: i64,
     /// Changes each time the message fails.
     pub(crate) last_failed_at: i64,
     /// Whether the order of the messages counts.
@@ -38,6 +41,7 @@ impl Case {
             id: id(system, summary),
             owner: summary.owner.clone(),
             reason: summary.reason.map(|reason| reason.to_string()).unwrap_or_default(),
+            first_failed_at: summary.first_failed_at,
             last_failed_at: summary.last_failed_at,
             is_fifo: summary.received_from.ends_with(".fifo") || is_fifo_outbox(system, &summary.received_from),
         }

@@ -159,7 +159,10 @@ impl Doctor<'_> {
                     format!("set MAX_RECEIVE_COUNT to {actual}"),
                 );
             }
-            let hours = function.setting("RETRY_HOURS").and_then(|hours| hours.parse().ok()).unwrap_or(48_u64);
+            let hours = function
+                .setting("RETRY_HOURS")
+                .and_then(|hours| hours.parse().ok())
+                .unwrap_or(u64::from(oncebox::operations::DEFAULT_RETRY_HOURS));
             if let Err(problem) = check_receive_count(Duration::from_secs(hours * 3600), queue.retention, actual) {
                 self.report(
                     "receive-count",

@@ -16,7 +16,7 @@ impl Doctor<'_> {
             let stated = consumer.retention();
             let needed = Retention { replay: u16::try_from(days).unwrap_or(u16::MAX), ..stated };
             if stated.check().is_ok() && needed.check().is_err() {
-                // A larger inbox window is no safe remedy here, because the keys of rows that exist keep their expiry.
+                // A larger inbox window alone is no remedy here, because the keys of rows that exist keep their expiry.
                 let covered = u32::from(stated.inbox) - stated.max_redelivery_days();
                 self.report(
                     "replay-window",

@@ -106,7 +106,7 @@ impl Execution<'_> {
     /// Returns the verdict if the request must not be sent now.
     async fn acquire_lease(&self) -> Result<Lease, Verdict> {
         let Some(inbox_key) = self.committer.inbox_key(self.delivery.event, self.delivery.now) else {
-            return Err(Verdict::Permanent("the consumer has no inbox table".to_owned()));
+            return Err(Verdict::Transient("the consumer has no inbox table; set INBOX_TABLE".to_owned()));
         };
         if self.timeout_within(self.delivery.deadline.remaining(self.delivery.now)).is_none() {
             let problem = "the function's timeout is too short for a call; increase it to at least 10 seconds";

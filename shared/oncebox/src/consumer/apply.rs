@@ -3,8 +3,6 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use jiff::Timestamp;
-
 #[cfg(feature = "http")]
 use super::calls::{Calls, Mode};
 use super::handler::{Handlers, PreparedHandler, SingleWrite, Work};
@@ -14,7 +12,7 @@ use crate::effect::Reads;
 use crate::effect::error::HandlerError;
 use crate::engine::{Action, Attempt, Committer, Delivery, MAX_RUNS, Verdict, out_of_runs};
 use crate::event::Malformed;
-use crate::inbox::Retention;
+use crate::inbox::{RaisedWindow, Retention, too_old};
 use crate::quarantine::table::Quarantine;
 use crate::time::Deadline;
 
@@ -29,6 +27,7 @@ pub(super) struct Processor<S> {
     pub(super) unhandled: Unhandled,
     pub(super) quarantine: Option<Quarantine>,
     pub(super) retention: Retention,
+    pub(super) raised_window: Option<RaisedWindow>,
     /// How long a failing message is retried.
     pub(super) retry_window: Duration,
     pub(super) last_delivery: Option<u32>,
@@ -84,11 +83,7 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
         let malformed = |malformed: Malformed| Verdict::Malformed(malformed.to_string());
         let versions = self.handlers.get(event.event_type.as_str());
         let versions = versions.ok_or_else(|| self.unhandled.verdict(event, self.handlers.keys().copied()))?;
-        let occurred_at = event.occurred_at().map_err(malformed)?;
-        // If the producer's clock is ahead, the event counts as new.
-        let age_at = |time: Timestamp| {
-            occurred_at.map(|occurred_at| Duration::try_from(time.duration_since(occurred_at)).unwrap_or_default())
-        };
+        event.occurred_at().map_err(malformed)?;
         let Some(handler) = versions.get(&event.schema_version) else {
             // While a new version is deployed, producers can be ahead of this consumer, or behind it.
             let known = versions.keys().copied().collect();
@@ -96,18 +91,38 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
                 Malformed::SchemaVersion { event_type: event.event_type.clone(), version: event.schema_version, known };
             return Err(Verdict::Transient(problem.to_string()));
         };
-        // An earlier commit must not be forgotten before this one is sent.
-        let latest_commit = delivery.deadline.min(Deadline::after(now, MAX_INVOCATION)).instant();
-        let age = age_at(latest_commit).unwrap_or_default();
-        let inbox_days = self.retention.inbox;
-        if handler.forgets() && age >= self.committer.inbox_window {
-            return Err(Verdict::TooOld(format!(
-                "the event is {} days old, but the inbox remembers only {inbox_days} days, so it may have been applied \
-                 before; check the data before you apply it",
-                age.as_secs() / 86_400
-            )));
+        // Within the window, only the handler can find the item that remembers the event.
+        let trusted = if self.committer.writes_inbox_rows() { self.raised_window } else { Some(RaisedWindow::ALWAYS) };
+        if handler.forgets()
+            && let Some(verdict) = self.too_old(delivery, trusted)
+        {
+            return Err(verdict);
         }
         handler.prepare(event, now, delivery.receive_count).map_err(malformed)
+    }
+
+    /// Returns the verdict of an event whose inbox row may have expired.
+    fn too_old(&self, delivery: &Delivery<'_>, raised: Option<RaisedWindow>) -> Option<Verdict> {
+        // An earlier commit must not be forgotten before this one is sent.
+        let latest_commit = delivery.deadline.min(Deadline::after(delivery.now, MAX_INVOCATION)).instant();
+        let occurred_at = delivery.event.occurred_at().ok()??;
+        too_old(occurred_at, latest_commit, self.retention.inbox, raised).map(Verdict::TooOld)
+    }
+
+    /// Refuses the work of an event that may be forgotten. Its item can still show that it is a duplicate or stale, but a
+    /// missing item shows nothing, because it may have been erased.
+    async fn refuse_old(&self, work: Work, too_old: Verdict, delivery: &Delivery<'_>) -> Result<Work, Verdict> {
+        let committer = &self.committer;
+        let recognised = match work {
+            // Without an inbox, an insert or upsert has nothing that expires.
+            Work::Write(_) if committer.inbox.is_none() => return Ok(work),
+            Work::Write(SingleWrite(write)) => committer.recognise(write.as_ref(), delivery).await,
+            Work::Change(change) => committer.recognise(&committer.remember(*change, delivery), delivery).await,
+            Work::Transaction(_) => None,
+            #[cfg(feature = "http")]
+            Work::Call(_) | Work::InsteadOfCall(_) => None,
+        };
+        Err(recognised.unwrap_or(too_old))
     }
 
     /// Runs the handler and commits its effects, and runs it again if a condition is false.
@@ -147,8 +162,8 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
         out_of_runs()
     }
 
-    /// Returns the handler's work, or the verdict if the handler has failed or would leave a pending call behind.
-    #[cfg_attr(not(feature = "http"), allow(unused_variables, reason = "only calls leave something behind"))]
+    /// Returns the handler's work, or the verdict if the handler has failed, would leave a pending call behind, or
+    /// has an event that is too old.
     pub(super) async fn accept(
         &self,
         work: Result<Work, HandlerError>,
@@ -165,7 +180,10 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
                 self.calls.check_none(reason, &self.committer, delivery).await?;
             }
         }
-        Ok(work?)
+        match self.too_old(delivery, self.raised_window) {
+            Some(too_old) => Box::pin(self.refuse_old(work?, too_old, delivery)).await,
+            None => Ok(work?),
+        }
     }
 
     /// Advances the item of `UpsertNext` for an event without a handler, so that later events do not wait for it.

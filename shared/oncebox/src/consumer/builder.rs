@@ -152,6 +152,7 @@ impl Consumer {
             quarantine: None,
             retention,
             retry_window: DEFAULT_RETRY_WINDOW,
+            raised_window: None,
             last_delivery: None,
             max_receive_count: None,
             #[cfg(feature = "http")]
@@ -261,6 +262,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         builder.inner.processor.max_receive_count = config.max_receive_count;
         #[cfg(feature = "http")]
         builder.inner.processor.calls.configure(config);
+        builder.inner.processor.raised_window = config.raised_window.or(builder.inner.processor.raised_window);
         builder
     }
 
@@ -404,6 +406,16 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     pub fn retention(mut self, retention: Retention) -> Self {
         self.inner.processor.retention = retention;
         self.inner.processor.committer.inbox_window = retention.inbox_window();
+        self
+    }
+
+    /// States that every deployment of this consumer from `since` on has had an inbox window of at least `days`
+    /// (`INBOX_WINDOW_RAISED`).
+    ///
+    /// Without this, an event that is older than 90 days and has no inbox row is quarantined even if the window is longer,
+    /// because a deployment with a shorter window may have applied it.
+    pub fn inbox_window_raised(mut self, days: u16, since: jiff::Timestamp) -> Self {
+        self.inner.processor.raised_window = Some(crate::inbox::RaisedWindow { days, since });
         self
     }
 
@@ -578,6 +590,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
             unhandled: old.unhandled,
             quarantine: old.quarantine,
             retention: old.retention,
+            raised_window: old.raised_window,
             retry_window: old.retry_window,
             last_delivery: old.last_delivery,
             max_receive_count: old.max_receive_count,

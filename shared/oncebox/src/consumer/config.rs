@@ -3,10 +3,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crate::config::{Reader, parse_value};
-use crate::inbox::{InboxTable, Retention};
+use crate::inbox::{InboxTable, RaisedWindow, Retention};
 
 /// How long a failing message is retried unless the settings or the builder say otherwise.
-pub(super) const DEFAULT_RETRY_HOURS: u16 = 48;
+pub const DEFAULT_RETRY_HOURS: u16 = 48;
 
 /// The settings of a consumer function, read from environment variables.
 ///
@@ -36,6 +36,8 @@ pub struct Config {
     pub max_receive_count: Option<NonZeroU32>,
     /// See [`Retention`] for its settings.
     pub retention: Retention,
+    /// `INBOX_WINDOW_RAISED`.
+    pub(super) raised_window: Option<RaisedWindow>,
     /// `RETRY_HOURS`, default 48: how long a failing message is retried before it is quarantined.
     pub retry_window: Duration,
     /// `CIRCUIT_BREAKER`, if it is set.
@@ -89,6 +91,7 @@ impl Config {
             queue_url: reader.optional("QUEUE_URL").unwrap_or_default(),
             retry_delay: reader.optional::<String>("RETRY_DELAY").is_none_or(|value| parse_value(&value) != Ok(false)),
             retry_window: Duration::from_secs(3600 * u64::from(reader.parse_or("RETRY_HOURS", DEFAULT_RETRY_HOURS))),
+            raised_window: reader.optional("INBOX_WINDOW_RAISED"),
         }
     }
 }

@@ -1,20 +1,25 @@
 //! What the consumer would do with events, for `oncebox replay --dry-run` and similar questions.
 
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
 use aws_lambda_events::event::sqs::SqsBatchResponse;
 use futures::FutureExt;
+use futures::future::Shared;
 use futures::stream::{self, StreamExt};
 use serde::{Deserialize, Serialize};
+use tokio::time::Sleep;
 
 use super::apply::Processor;
 use super::batch::Consumer;
 use super::handler::{SingleWrite, Work};
 use super::record::Record;
+use crate::decode::Events;
 use crate::dynamodb::Turns;
 use crate::effect::{Effects, Reads};
-use crate::engine::{Action, Delivery, RecordTrace, Verdict};
-use crate::event::Envelope;
+use crate::engine::{Action, Delivery, RecordTrace, Verdict, id_reused};
+use crate::event::{Envelope, Malformed};
 use crate::json::{self, FromFields, Lenient};
 use crate::lambda::InvocationError;
 use crate::telemetry::redacted_message;
@@ -33,6 +38,9 @@ pub(super) struct Answer {
     verdict: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+    /// How many events have each verdict, if the message has several.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    events: BTreeMap<&'static str, usize>,
 }
 
 #[derive(Deserialize)]
@@ -51,10 +59,14 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
         };
         let Ok(Request { dry_run }) = json::object(event) else { return Err(not_a_batch) };
         let records: Vec<Record<'_>> = dry_run.into_iter().map(|Lenient(record)| record).collect();
-        let verdicts = self.dry_run_records(&records, deadline).await;
-        let answers = verdicts
-            .iter()
-            .map(|verdict| Answer { verdict: verdict.name(), error: verdict.error().map(str::to_owned) });
+        let answers = self.dry_run_records(&records, deadline).await.into_iter().map(|verdicts| {
+            let mut events = BTreeMap::new();
+            for verdict in verdicts.iter().filter(|_| verdicts.len() > 1) {
+                *events.entry(verdict.name()).or_default() += 1;
+            }
+            let verdict = of_message(verdicts);
+            Answer { verdict: verdict.name(), error: verdict.error().map(str::to_owned), events }
+        });
         Ok(Response::DryRun { dry_run: answers.collect() })
     }
 
@@ -65,35 +77,55 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
     /// can do that. If a table cannot be read, the verdict is [`Verdict::Transient`].
     pub async fn dry_run(&self, bodies: impl IntoIterator<Item = &str>, deadline: Deadline) -> Vec<Verdict> {
         let records: Vec<Record<'_>> = bodies.into_iter().map(|body| Record::from_text(body.into())).collect();
-        self.dry_run_records(&records, deadline).await
+        self.dry_run_records(&records, deadline).await.into_iter().map(of_message).collect()
     }
 
-    async fn dry_run_records(&self, records: &[Record<'_>], deadline: Deadline) -> Vec<Verdict> {
+    /// Returns the verdicts of each record's events. All events run at the same time, because none writes.
+    async fn dry_run_records(&self, records: &[Record<'_>], deadline: Deadline) -> Vec<Vec<Verdict>> {
         let processor = &self.inner.processor;
         let deadline = deadline.minus(self.inner.response_time);
         let timer = tokio::time::sleep(deadline.remaining(processor.committer.database.now())).shared();
+        let messages: Vec<Events> = records.iter().map(|record| processor.events(record)).collect();
         // With the closure inside the stream, the compiler cannot prove that the future is `Send`.
-        let verdicts: Vec<_> = records
-            .iter()
-            .map(|record| processor.isolate(timer.clone(), processor.dry_run(record, deadline)))
-            .collect();
-        stream::iter(verdicts).buffered(self.inner.concurrency).collect().await
+        let runs: Vec<_> = messages.iter().flatten().map(|event| processor.dry_run(event, &timer, deadline)).collect();
+        let mut verdicts = stream::iter(runs).buffered(self.inner.concurrency).collect::<Vec<_>>().await.into_iter();
+        messages.iter().map(|events| with_repeats(events, verdicts.by_ref())).collect()
     }
 }
 
-impl<S: Clone + Send + Sync + 'static> Processor<S> {
-    async fn dry_run(&self, record: &Record<'_>, deadline: Deadline) -> Verdict {
-        let mut combined = Verdict::Unhandled;
-        for event in self.events(record) {
-            let verdict = match event {
-                Ok(event) => self.dry_run_event(event, deadline).await,
-                Err(malformed) => Verdict::Malformed(malformed.to_string()),
-            };
-            if verdict.rank() > combined.rank() {
-                combined = verdict;
+/// Takes the verdicts of one message. An event that is in it twice is applied only the first time.
+fn with_repeats(events: &Events, verdicts: impl Iterator<Item = Verdict>) -> Vec<Verdict> {
+    let mut applied: HashMap<String, &Envelope> = HashMap::new();
+    let correct = |(event, verdict)| match (Result::as_deref(event), verdict) {
+        (Ok(event), Verdict::Applied) => match applied.entry(Envelope::key(event)) {
+            Entry::Occupied(first) if event.contradicts(&first.get().content_hash()) => id_reused(),
+            Entry::Occupied(_) => Verdict::Duplicate,
+            Entry::Vacant(place) => {
+                place.insert(event);
+                Verdict::Applied
             }
+        },
+        (_, verdict) => verdict,
+    };
+    events.iter().zip(verdicts).map(correct).collect()
+}
+
+/// Returns the verdict that decides the fate of a message. Of equal ones, the first counts.
+fn of_message(verdicts: Vec<Verdict>) -> Verdict {
+    verdicts.into_iter().rev().max_by_key(Verdict::rank).unwrap_or(Verdict::Unhandled)
+}
+
+impl<S: Clone + Send + Sync + 'static> Processor<S> {
+    async fn dry_run(
+        &self,
+        event: &Result<Arc<Envelope>, Malformed>,
+        timer: &Shared<Sleep>,
+        deadline: Deadline,
+    ) -> Verdict {
+        match event {
+            Ok(event) => self.isolate(timer.clone(), Box::pin(self.dry_run_event(Arc::clone(event), deadline))).await,
+            Err(malformed) => Verdict::Malformed(malformed.to_string()),
         }
-        combined
     }
 
     async fn dry_run_event(&self, event: Arc<Envelope>, deadline: Deadline) -> Verdict {

@@ -9,6 +9,9 @@ use crate::decode::Events;
 use crate::event::{Envelope, Malformed, lenient};
 use crate::json;
 
+/// The most events in one message. With a timeout of 5 seconds, they need about 200 of the queue's 1,000 deliveries.
+const MAX_EVENTS: usize = 50_000;
+
 impl<S> Processor<S> {
     /// Returns the events of a record. This runs the user's code, whose panic must not fail the other records.
     pub(super) fn events(&self, record: &Record<'_>) -> Events {
@@ -17,6 +20,13 @@ impl<S> Processor<S> {
             let has_handler = |event_type: &str| self.handlers.contains_key(event_type);
             let mut events =
                 self.decoders.decode(body, record.message_attributes, || record.sqs_fields(), &has_handler);
+            if events.len() > MAX_EVENTS {
+                return vec![Err(Malformed::Explained(format!(
+                    "the message has {} events, but at most {MAX_EVENTS} are allowed; none was applied, so send them \
+                     in several messages",
+                    events.len()
+                )))];
+            }
             for event in events.iter_mut().flatten() {
                 self.read_data_in_string(event);
             }

@@ -6,6 +6,7 @@
 //! 2. `groups` puts records that must not run in parallel into ordered groups.
 //! 3. `schedule` decides what runs when, and `executor` carries that out.
 //! 4. `process` runs the handler of a record, commits its effects, and quarantines what can never succeed.
+//!    `several` does so for each event of a message that has more than one.
 //! 5. `batch` collects a [`Verdict`] for each record and returns the failed ones to Lambda, which retries only those.
 //!
 //! `oncebox-testing` has a test kit for handlers.
@@ -15,19 +16,22 @@ mod batch;
 mod builder;
 #[cfg(feature = "http")]
 mod calls;
-mod config;
+pub(crate) mod config;
 mod dry_run;
 mod events;
 mod executor;
 mod groups;
 mod handler;
 mod process;
+mod progress;
+mod quarantine;
 mod queue;
 mod record;
 mod report;
 mod result;
 pub(crate) mod schedule;
 mod service;
+mod several;
 pub(crate) mod sqs_queue;
 mod unhandled;
 

@@ -15,15 +15,11 @@ use super::result::RecordResult;
 use super::schedule::{Durations, RetryLimits};
 use crate::dynamodb::Turns;
 use crate::effect::Gap;
-use crate::engine::{Action, Delivery, RecordTrace, Verdict};
-use crate::event::{Envelope, Malformed, parse_attributes};
+use crate::engine::{Action, Committer, Delivery, RecordTrace, Verdict};
+use crate::event::{Envelope, Malformed};
 use crate::outbox::Row;
-use crate::quarantine::{QuarantinedMessage, Reason, SEVERAL_EVENTS};
-use crate::telemetry::redacted_message;
+use crate::quarantine::{MessageRow, Reason};
 use crate::time::Deadline;
-
-/// How long a record can wait for the quarantine table.
-const QUARANTINE_TIMEOUT: Duration = Duration::from_secs(3);
 
 const STOPS_PROCESS: &str = "the message outlasted the retry window, so it stops the process, or DynamoDB was down; \
     look for timeouts and lack of memory in the function's log, then redrive it";
@@ -47,37 +43,41 @@ pub(super) struct Invocation {
 }
 
 impl<S: Clone + Send + Sync + 'static> Processor<S> {
-    /// Runs the events of a record in order. A record without events, such as the test event of S3, is unhandled.
+    /// Runs the events of a record. A record without events, such as the test event of S3, is unhandled.
     pub(super) async fn process_record(&self, entry: &Entry<'_>, invocation: &Invocation) -> RecordResult {
-        let (mut combined, mut is_stored) = (None::<RecordResult>, false);
-        for event in &entry.events {
-            let mut result = self.process_event(entry, event, is_stored, invocation).await;
-            let is_late = result.verdict == Verdict::NotStarted;
-            if is_late && combined.is_some() {
-                // As a failure, so that a message that is too long for every invocation ends in quarantine.
-                let verdict =
-                    Verdict::Transient("the invocation ended before the last event of the message".to_owned());
-                result = Box::pin(self.quarantine(entry, None, is_stored, verdict, None, invocation)).await;
+        let mut row = MessageRow::default();
+        // A quarantined message returns if the process stopped before it responded. An operator may have repaired it since.
+        if entry.record.receive_count() > 1 && !entry.events.is_empty() {
+            if invocation.deadline.remaining(self.committer.database.now()).is_zero() {
+                return RecordResult::new(Verdict::NotStarted);
             }
-            let stops = is_late || (result.is_retried() && entry.record.fifo_group().is_some());
-            is_stored |= result.quarantined;
-            combined = Some(match combined {
-                Some(earlier) => earlier.combine(result),
-                None => result,
-            });
-            if stops {
-                break;
-            }
+            row = match Box::pin(self.message_row(entry, invocation)).await {
+                Ok(row) if row.is_closed => return self.without_running(entry, Verdict::AlreadyQuarantined),
+                Ok(row) => row,
+                Err(verdict) => return self.without_running(entry, verdict),
+            };
         }
-        combined.unwrap_or_else(|| RecordResult::new(Verdict::Unhandled))
+        match entry.events.as_slice() {
+            [] => RecordResult::new(Verdict::Unhandled),
+            [event] => self.process_event(entry, event, invocation).await,
+            _ => Box::pin(self.process_several(entry, row.progress, invocation)).await,
+        }
+    }
+
+    fn without_running(&self, entry: &Entry<'_>, verdict: Verdict) -> RecordResult {
+        let (Committer { consumer, database, .. }, record) = (&self.committer, entry.record);
+        let trace =
+            RecordTrace::start(consumer, database, entry.event(), record.message_id.as_deref(), record.receive_count());
+        let result = RecordResult::new(verdict);
+        trace.span.in_scope(|| result.log());
+        result
     }
 
     /// Runs an event to its result, unless too little time is left.
-    async fn process_event(
+    pub(super) async fn process_event(
         &self,
         entry: &Entry<'_>,
         decoded: &Result<Arc<Envelope>, Malformed>,
-        is_stored: bool,
         invocation: &Invocation,
     ) -> RecordResult {
         let database = &self.committer.database;
@@ -116,10 +116,7 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
             }
             match verdict.action() {
                 Action::Acknowledge => RecordResult::new(verdict),
-                _ => {
-                    Box::pin(self.quarantine(entry, event, is_stored, verdict, trace.gap.get().copied(), invocation))
-                        .await
-                }
+                _ => Box::pin(self.give_up(entry, event, verdict, trace.gap.get().copied(), invocation)).await,
             }
         };
         let mut result = work.instrument(trace.span.clone()).await;
@@ -152,18 +149,16 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
         }
     }
 
-    /// Quarantines a record that can never succeed, or that has failed for too long. `is_stored` says that an earlier
-    /// event of the same message has done so.
-    async fn quarantine(
+    /// Gives up on an event that can never succeed, or that has failed for too long. Its message is quarantined here if it
+    /// has no other event.
+    async fn give_up(
         &self,
         entry: &Entry<'_>,
         event: Option<&Envelope>,
-        is_stored: bool,
         verdict: Verdict,
         gap: Option<Gap>,
         invocation: &Invocation,
     ) -> RecordResult {
-        let record = entry.record;
         let reason = match verdict.action() {
             Action::Quarantine(reason) => reason,
             Action::Retry
@@ -174,7 +169,7 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
             Action::Retry | Action::Acknowledge => return RecordResult::new(verdict),
         };
         let database = &self.committer.database;
-        let deadline = invocation.quarantine_deadline.min(Deadline::after(database.now(), QUARANTINE_TIMEOUT));
+        let deadline = self.quarantine_deadline(invocation);
         // If an earlier delivery committed the event, it is a duplicate, even if the handler now rejects it because of
         // that effect.
         if let Some(event) = event {
@@ -185,35 +180,8 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
                 Ok(Err(_)) | Err(_) => return RecordResult::new(verdict),
             }
         }
-        let (Some(quarantine), Some(message_id)) = (&self.quarantine, &record.message_id) else {
-            return RecordResult::new(verdict);
-        };
-        if is_stored {
-            return RecordResult { quarantined: true, ..RecordResult::new(verdict) };
-        }
-        let detail = match (verdict.error().unwrap_or_default(), entry.events.len()) {
-            (error, 1) => error.to_owned(),
-            (error, count) => format!("{error}; the message has {count} events, and {SEVERAL_EVENTS}"),
-        };
-        let body = record.body.as_deref().unwrap_or(record.json);
-        let mut message = QuarantinedMessage {
-            received_from: record.queue_arn.as_deref().unwrap_or_default().to_owned(),
-            message_id: message_id.to_string(),
-            message_group: record.attributes.message_group.as_deref().map(str::to_owned),
-            receive_count: record.receive_count(),
-            attributes: parse_attributes(record.message_attributes),
-            ..QuarantinedMessage::new(&self.committer.consumer, reason, detail, body)
-        };
-        if let Some(event) = event {
-            message.identify(event, entry.events.len());
-        }
-        let added = quarantine.add(&message, deadline);
-        let problem = match tokio::time::timeout(deadline.remaining(database.now()), added).await {
-            Ok(Ok(_)) => return RecordResult { quarantined: true, ..RecordResult::new(verdict) },
-            Ok(Err(error)) => redacted_message(&error),
-            Err(_elapsed) => "the quarantine table did not respond in time".to_owned(),
-        };
-        tracing::error!(error = problem, "the message was not quarantined, so it is retried");
-        RecordResult::new(verdict)
+        let detail = verdict.error().unwrap_or_default().to_owned();
+        let quarantined = entry.events.len() == 1 && self.quarantine(entry, event, reason, detail, deadline).await;
+        RecordResult { quarantined, given_up: Some(reason), ..RecordResult::new(verdict) }
     }
 }

@@ -20,7 +20,8 @@ pub(super) fn batch(
     let mut metrics = Metrics::new("batch done", "consumer", consumer);
     metrics.count("BatchSize", records.len());
     let mut verdicts: BTreeMap<&'static str, usize> = BTreeMap::new();
-    for result in results {
+    let events = || results.iter().flat_map(RecordResult::event_results).map(|(_, result)| result);
+    for result in events() {
         *verdicts.entry(result.verdict.metric()).or_default() += 1;
     }
     for (name, count) in verdicts {
@@ -29,7 +30,7 @@ pub(super) fn batch(
     metrics.count("Quarantined", results.iter().filter(|result| result.quarantined).count());
     metrics.count("Conflicts", conflicts);
     metrics.numbers("Receives", records.iter().map(Record::receive_count));
-    let samples = || results.iter().filter_map(|result| Some((&result.verdict, result.sample?)));
+    let samples = || events().filter_map(|result| Some((&result.verdict, result.sample?)));
     metrics.count("CallRepeated", samples().filter(|(_, sample)| sample.call_repeated).count());
     metrics.count("CircuitOpen", samples().filter(|(_, sample)| sample.circuit_open).count());
     let times = |of: fn(Sample) -> u64| samples().map(move |(_, sample)| of(sample)).filter(|time| *time > 0);

@@ -2,12 +2,13 @@ use std::time::Duration;
 
 use crate::effect::Gap;
 use crate::engine::{Action, Sample, Verdict};
+use crate::quarantine::Reason;
 
 /// The result of one record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecordResult {
-    /// The outcome of the record.
+    /// The outcome of the record. If it has several events, this is the verdict that decides its fate.
     pub verdict: Verdict,
     /// Whether the message is in quarantine now.
     pub quarantined: bool,
@@ -17,11 +18,26 @@ pub struct RecordResult {
     pub(super) min_retry_delay: Duration,
     /// Set if the event waits for earlier ones.
     pub(super) gap: Option<Gap>,
+    /// Why the event belongs in quarantine, if it does.
+    pub(super) given_up: Option<Reason>,
+    /// If the record has several events, the positions and results of those that have run.
+    pub(super) events: Vec<(usize, RecordResult)>,
+    /// Whether the record has advanced until the time ended, so that its next delivery need not wait.
+    pub(super) continues: bool,
 }
 
 impl RecordResult {
     pub(super) fn new(verdict: Verdict) -> Self {
-        Self { verdict, quarantined: false, sample: None, min_retry_delay: Duration::ZERO, gap: None }
+        Self {
+            verdict,
+            quarantined: false,
+            sample: None,
+            min_retry_delay: Duration::ZERO,
+            gap: None,
+            given_up: None,
+            events: Vec::new(),
+            continues: false,
+        }
     }
 
     /// Returns whether the queue delivers the message again.
@@ -30,11 +46,15 @@ impl RecordResult {
         !self.quarantined && !matches!(self.verdict.action(), Action::Acknowledge)
     }
 
-    /// Combines the results of two events of one message, which is retried if either of them is.
-    pub(super) fn combine(self, later: Self) -> Self {
-        let min_retry_delay = self.min_retry_delay.max(later.min_retry_delay);
-        let rank = |result: &Self| (result.is_retried(), result.verdict.rank());
-        Self { min_retry_delay, ..if rank(&later) > rank(&self) { later } else { self } }
+    /// Returns the verdict of each event that has run in this delivery, with its position in the message, from 0. If none
+    /// has run, it returns the verdict of the record.
+    pub fn events(&self) -> impl Iterator<Item = (usize, &Verdict)> {
+        self.event_results().map(|(position, result)| (position, &result.verdict))
+    }
+
+    pub(super) fn event_results(&self) -> impl Iterator<Item = (usize, &Self)> {
+        let whole = self.events.is_empty().then_some((0, self));
+        whole.into_iter().chain(self.events.iter().map(|(position, result)| (*position, result)))
     }
 
     /// Logs the result in the current span, which identifies the record.

@@ -44,7 +44,7 @@ pub(crate) enum Attempt {
 impl Committer {
     pub(crate) fn inbox_key(&self, event: &Envelope, now: Timestamp) -> Option<InboxKey> {
         let table = self.inbox.clone()?;
-        Some(InboxKey::in_table(table, &self.consumer, event, now, self.inbox_window))
+        Some(InboxKey::in_table(table, &self.consumer, event, now, crate::inbox::row_lifetime(self.inbox_window)))
     }
 
     /// Looks for the event in the inbox, and returns `None` if the consumer has not processed it.
@@ -83,7 +83,7 @@ impl Committer {
         end_call: Option<TransactWriteItem>,
     ) -> Attempt {
         let Some(key) = self.inbox_key(delivery.event, delivery.now) else {
-            return permanent("the consumer has no inbox table");
+            return Attempt::Done(Verdict::Transient("the consumer has no inbox table; set INBOX_TABLE".to_owned()));
         };
         // The inbox key is at position 0, and the end of an HTTP call at the last position.
         let writes = match effects.actions.build() {
@@ -101,7 +101,7 @@ impl Committer {
                 actions.extend(puts);
                 rows
             }
-            Err(problem) => return permanent(&problem),
+            Err(verdict) => return Attempt::Done(verdict),
         };
         let ends_call = end_call.is_some();
         actions.extend(end_call);
@@ -122,7 +122,7 @@ impl Committer {
             TransactionFailure::ConditionFailed(positions) => {
                 explain_conditions(&positions, &effects.on_condition_failed)
             }
-            TransactionFailure::Rejected => permanent(&redacted_message(&error)),
+            TransactionFailure::Rejected => rejected(&error),
             TransactionFailure::Retryable | TransactionFailure::OutcomeUnknown => {
                 Attempt::Done(Verdict::Transient(redacted_message(&error)))
             }
@@ -131,7 +131,7 @@ impl Committer {
 
     /// Returns why these effects could never be committed, without sending anything.
     pub(crate) fn check(&self, effects: Effects, delivery: &Delivery<'_>) -> Result<(), Verdict> {
-        let (_, mut actions) = self.outbox_rows(effects.events, delivery).map_err(Verdict::Permanent)?;
+        let (_, mut actions) = self.outbox_rows(effects.events, delivery)?;
         actions.extend(self.inbox_key(delivery.event, delivery.now).and_then(|key| key.put().ok()));
         actions.extend(effects.actions.build().map_err(Verdict::Permanent)?);
         check_size(&actions).map_err(Verdict::Permanent)
@@ -153,12 +153,13 @@ impl Committer {
         Ok(())
     }
 
-    /// Returns the outbox rows of events and the actions that add them, or why these can never succeed.
+    /// Returns the outbox rows of events and the actions that add them, or the verdict if that is impossible. A mistake in
+    /// the deployment is retried, because it would fail every event until it is corrected.
     pub(super) fn outbox_rows(
         &self,
         events: Vec<Emit>,
         delivery: &Delivery<'_>,
-    ) -> Result<(Vec<Row>, Vec<TransactWriteItem>), String> {
+    ) -> Result<(Vec<Row>, Vec<TransactWriteItem>), Verdict> {
         if events.is_empty() {
             return Ok((Vec::new(), Vec::new()));
         }
@@ -169,17 +170,21 @@ impl Committer {
         };
         let hops = delivery.event.hops.saturating_add(1);
         if hops > MAX_HOPS {
-            return Err(format!(
+            return Err(Verdict::Permanent(format!(
                 "the handler emits an event, as {MAX_HOPS} handlers in a row did before it, which is probably an \
                  endless loop; change one of the handlers, and redrive the message if its other effects are needed"
-            ));
+            )));
         }
-        let add = |event: Emit| {
-            let outbox = self
-                .outbox
-                .as_ref()
-                .ok_or("the handler emits an event, but the consumer has no outbox; set it with Builder::outbox")?;
-            outbox.add_event(event.inherit(&cause, &delivery.event.extensions, hops))
+        let Some(outbox) = &self.outbox else {
+            let problem =
+                "the handler emits an event, but the consumer has no outbox; set OUTBOX_TABLE, or call Builder::outbox";
+            return Err(Verdict::Transient(problem.to_owned()));
+        };
+        let add = |event: Emit| match outbox.missing_route(&event) {
+            Some(problem) => Err(Verdict::Transient(problem)),
+            None => {
+                outbox.add_event(event.inherit(&cause, &delivery.event.extensions, hops)).map_err(Verdict::Permanent)
+            }
         };
         events.into_iter().map(add).collect()
     }
@@ -205,6 +210,12 @@ pub(super) fn stale(attempt: Attempt) -> Attempt {
         Attempt::Done(Verdict::Applied) => Attempt::Done(Verdict::Stale),
         other => other,
     }
+}
+
+/// Returns the result of a write that DynamoDB found invalid. A table with other keys is a mistake in the deployment.
+pub(super) fn rejected(error: &WriteError) -> Attempt {
+    let problem = redacted_message(error);
+    Attempt::Done(if error.is_wrong_key() { Verdict::Transient(problem) } else { Verdict::Permanent(problem) })
 }
 
 pub(super) fn permanent(reason: &str) -> Attempt {

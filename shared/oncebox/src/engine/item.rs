@@ -8,7 +8,7 @@
 
 use aws_sdk_dynamodb::types::{ReturnValuesOnConditionCheckFailure, TransactWriteItem};
 
-use super::commit::{Attempt, Committer, explain_conditions, id_reused, permanent, stale};
+use super::commit::{Attempt, Committer, explain_conditions, id_reused, permanent, rejected, stale};
 use super::{Delivery, Verdict};
 use crate::dynamodb::{CancelCode, ConditionalWrite, FailedWrite, Item, WriteError, check_size};
 use crate::effect::{AppliedIds, Change, ChangeOnce, ConditionalEffect, Effects, Existing, Writer};
@@ -66,7 +66,22 @@ impl Committer {
         }
     }
 
-    fn writes_inbox_rows(&self) -> bool {
+    /// Returns the verdict of an event that the item has already, or that a newer one has replaced. It is `None` if the item
+    /// does not show that, or if the role cannot read it.
+    pub(crate) async fn recognise(&self, effect: &dyn ConditionalEffect, delivery: &Delivery<'_>) -> Option<Verdict> {
+        let (table, key) = effect.address();
+        match self.database.get(table, key).await {
+            Ok(item) => match effect.explain(item.as_ref(), self.writer(delivery)) {
+                Existing::ByThisEvent | Existing::Duplicate => Some(Verdict::Duplicate),
+                Existing::Newer => Some(Verdict::Stale),
+                Existing::Gap(..) | Existing::Missing(_) | Existing::Permanent(_) | Existing::Changed => None,
+            },
+            Err(error) if error.code == "AccessDeniedException" => None,
+            Err(error) => Some(Verdict::Transient(redacted_message(&error))),
+        }
+    }
+
+    pub(crate) fn writes_inbox_rows(&self) -> bool {
         self.inbox.is_some() && !self.items_only
     }
 
@@ -97,13 +112,16 @@ impl Committer {
         delivery: &Delivery<'_>,
     ) -> Attempt {
         let writer = self.writer(delivery);
-        let prepared = self.outbox_rows(events, delivery).and_then(|(rows, puts)| {
-            let row = key.as_ref().map(InboxKey::put).transpose().map_err(|error| error.to_string())?;
+        let (rows, puts) = match self.outbox_rows(events, delivery) {
+            Ok(emitted) => emitted,
+            Err(verdict) => return Attempt::Done(verdict),
+        };
+        let prepared = key.as_ref().map(InboxKey::put).transpose().map_err(|error| error.to_string()).and_then(|row| {
             let actions: Vec<_> = row.into_iter().chain([action(effect.write(writer)?)]).chain(puts).collect();
-            check_size(&actions).map(|()| (rows, actions))
+            check_size(&actions).map(|()| actions)
         });
-        let (rows, actions) = match prepared {
-            Ok(prepared) => prepared,
+        let actions = match prepared {
+            Ok(actions) => actions,
             Err(problem) => return permanent(&problem),
         };
         let Err(error) = self.transact(&actions, rows, delivery).await else {
@@ -125,7 +143,7 @@ impl Committer {
                 )
             }
             (TransactionFailure::ConditionFailed(positions), _) => explain_conditions(&positions, &[]),
-            (TransactionFailure::Rejected, _) => permanent(&redacted_message(&error)),
+            (TransactionFailure::Rejected, _) => rejected(&error),
             (TransactionFailure::Retryable | TransactionFailure::OutcomeUnknown, _) => {
                 Attempt::Done(Verdict::Transient(redacted_message(&error)))
             }
@@ -156,7 +174,7 @@ impl Committer {
                 let existing = reasons.first().and_then(|reason| reason.item.as_ref());
                 self.explain_existing(effect, existing, delivery, may_be_ours)
             }
-            WriteError::Rejected { .. } => permanent(&redacted_message(&error)),
+            WriteError::Rejected { .. } => rejected(&error),
             WriteError::Unavailable { .. } | WriteError::OutcomeUnknown { .. } => {
                 Attempt::Done(Verdict::Transient(redacted_message(&error)))
             }

@@ -3,7 +3,7 @@ use std::fmt;
 use crate::effect::error::HandlerError;
 use crate::quarantine::Reason;
 
-/// The outcome of one record. Every record of a batch has exactly one.
+/// The outcome of an event, or of a whole record. Every record of a batch has exactly one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Verdict {
@@ -29,6 +29,9 @@ pub enum Verdict {
     HeldBack,
     /// The record was not processed, because no time was left.
     NotStarted,
+    /// An earlier delivery has quarantined this message, and its acknowledgement was lost. No event ran, so that the repair
+    /// of an operator holds.
+    AlreadyQuarantined,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -47,6 +50,7 @@ impl Verdict {
             Self::Duplicate => ("duplicate", "Duplicate", Action::Acknowledge),
             Self::Stale => ("stale", "Stale", Action::Acknowledge),
             Self::Unhandled => ("unhandled", "Unhandled", Action::Acknowledge),
+            Self::AlreadyQuarantined => ("already_quarantined", "AlreadyQuarantined", Action::Acknowledge),
             Self::Transient(_) => ("transient", "Transient", Action::Retry),
             Self::HeldBack => ("held_back", "HeldBack", Action::Retry),
             Self::NotStarted => ("not_started", "NotStarted", Action::Retry),

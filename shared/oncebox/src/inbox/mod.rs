@@ -2,6 +2,8 @@
 //!
 //! The consumer engine uses this module for you, so you need [`InboxKey`] only to write your own `TransactWriteItems`.
 
+#[cfg(feature = "consumer")]
+mod age;
 #[cfg(feature = "operations")]
 pub(crate) mod applied;
 mod idempotency;
@@ -9,6 +11,8 @@ mod key;
 mod retention;
 mod table;
 
+#[cfg(feature = "consumer")]
+pub(crate) use age::{RaisedWindow, row_lifetime, too_old};
 pub use idempotency::{IdempotencyKey, IdempotentRequest, InvalidIdempotencyKey};
 pub(crate) use idempotency::{MAX_RESPONSE, RepeatedRequest};
 pub use key::{InboxKey, TransactionFailure};

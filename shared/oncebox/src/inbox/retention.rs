@@ -2,6 +2,7 @@ use std::time::Duration;
 
 use crate::config::Reader;
 
+pub(super) const DEFAULT_WINDOW_DAYS: u16 = 90;
 const FIRST_RELEASE_QUEUE_DAYS: u16 = 4;
 
 /// How long messages and keys are kept, in days.
@@ -21,7 +22,8 @@ const FIRST_RELEASE_QUEUE_DAYS: u16 = 4;
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Retention {
-    /// The inbox window: how long an inbox key is kept (`INBOX_WINDOW_DAYS`, default 90).
+    /// The inbox window: how long an inbox key is kept (`INBOX_WINDOW_DAYS`, default 90). A consumer keeps its keys for at
+    /// least 90 days, so that a shorter window can be raised safely.
     pub inbox: u16,
     /// The queue's message retention (`QUEUE_RETENTION_DAYS`, default 14).
     pub queue: u16,
@@ -47,7 +49,14 @@ pub struct InboxWindowTooShort(Retention);
 
 impl Default for Retention {
     fn default() -> Self {
-        Self { inbox: 90, queue: 14, dead_letter_queue: 14, sns_retries: 23, replay: 0, quarantine: 30 }
+        Self {
+            inbox: DEFAULT_WINDOW_DAYS,
+            queue: 14,
+            dead_letter_queue: 14,
+            sns_retries: 23,
+            replay: 0,
+            quarantine: 30,
+        }
     }
 }
 

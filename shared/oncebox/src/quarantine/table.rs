@@ -151,7 +151,8 @@ impl Quarantine {
         Ok(Some(Entry { key: key.clone(), message, first_failed_at, last_failed_at }))
     }
 
-    /// Removes an entry, unless the message failed again after the entry was read.
+    /// Discards an entry, unless the message failed again after the entry was read. If the queue still has that message,
+    /// the consumer acknowledges it without running its events.
     ///
     /// # Errors
     /// Returns [`QuarantineError`]. Without a confirmation, the entry may be removed or not.
@@ -159,11 +160,25 @@ impl Quarantine {
         self.remove_with(entry, None, deadline).await
     }
 
-    /// Removes an entry in one transaction with another action.
+    /// Discards an entry in one transaction with other actions.
     pub(crate) async fn remove_with(
         &self,
         entry: &Entry,
         other: Option<TransactWriteItem>,
+        deadline: Deadline,
+    ) -> Result<(), QuarantineError> {
+        self.delete(entry, other.into_iter().chain(self.close_action(&entry.message)?), deadline).await
+    }
+
+    /// Removes an entry whose message was sent again.
+    pub(crate) async fn remove_redriven(&self, entry: &Entry, deadline: Deadline) -> Result<(), QuarantineError> {
+        self.delete(entry, None, deadline).await
+    }
+
+    async fn delete(
+        &self,
+        entry: &Entry,
+        other: impl IntoIterator<Item = TransactWriteItem>,
         deadline: Deadline,
     ) -> Result<(), QuarantineError> {
         let mut actions = self.remove_actions(entry, "attribute_not_exists(pk) OR last_failed_at = :last")?;
@@ -175,7 +190,8 @@ impl Quarantine {
     }
 
     /// Replaces an entry by a corrected message in one transaction, so that never both are in quarantine. Returns the key of
-    /// the new entry.
+    /// the new entry, which keeps the time of the first failure. If the queue still has the old message, the consumer
+    /// acknowledges it without running its events.
     ///
     /// # Errors
     /// Returns [`QuarantineError::Changed`] if the entry is not as it was read. Without a confirmation, it may be replaced
@@ -187,13 +203,16 @@ impl Quarantine {
         deadline: Deadline,
     ) -> Result<EntryKey, QuarantineError> {
         let key = EntryKey::new(message);
-        if key == entry.key {
+        let mut actions = if key != entry.key {
+            self.remove_actions(entry, "last_failed_at = :last")?
+        } else if self.load(&key).await?.is_some_and(|found| found.last_failed_at == entry.last_failed_at) {
             // A transaction can change an item only once.
-            let is_unchanged = self.load(&key).await?.is_some_and(|found| found.last_failed_at == entry.last_failed_at);
-            return if is_unchanged { self.add(message, deadline).await } else { Err(QuarantineError::Changed) };
-        }
-        let mut actions = self.remove_actions(entry, "last_failed_at = :last")?;
-        actions.extend(self.add_actions(message)?);
+            Vec::new()
+        } else {
+            return Err(QuarantineError::Changed);
+        };
+        actions.extend(self.write_actions(message, entry.first_failed_at)?);
+        actions.extend(self.close_action(&entry.message)?);
         match self.database.transact(&actions, deadline).await {
             Err(error) if error.condition_failed(0) => Err(QuarantineError::Changed),
             other => Ok(other.map(|()| key)?),
@@ -226,15 +245,34 @@ impl Quarantine {
         Ok(EntryKey::new(message))
     }
 
+    /// Adds a message, after which no further delivery of it runs an event.
+    pub(crate) async fn add_and_close(
+        &self,
+        message: &QuarantinedMessage,
+        deadline: Deadline,
+    ) -> Result<(), QuarantineError> {
+        let mut actions = self.add_actions(message)?;
+        actions.extend(self.close_action(message)?);
+        Ok(self.database.transact(&actions, deadline).await?)
+    }
+
     /// Returns the actions that add a message: one for the message, and one for each part of a large body.
     ///
     /// # Errors
     /// The SDK cannot fail to build complete actions.
     pub(crate) fn add_actions(&self, message: &QuarantinedMessage) -> Result<Vec<TransactWriteItem>, BuildError> {
+        self.write_actions(message, self.database.now().as_millisecond())
+    }
+
+    fn write_actions(
+        &self,
+        message: &QuarantinedMessage,
+        first_failed_at: i64,
+    ) -> Result<Vec<TransactWriteItem>, BuildError> {
         let key = EntryKey::new(message);
         let now = number(self.database.now().as_millisecond());
         let mut update = UpdateExpression::default()
-            .set_if_absent(names::FIRST_FAILED_AT, now.clone())
+            .set_if_absent(names::FIRST_FAILED_AT, number(first_failed_at))
             .set(names::LAST_FAILED_AT, now);
         for (name, value) in attributes(message) {
             update = update.set(name, value);

@@ -260,7 +260,7 @@ impl Replay {
         sender.publish(&mut publications, deadline.minus(MARGIN), &Health::default()).await;
         let [publication] = publications;
         match publication.outcome() {
-            Outcome::Published => Ok(quarantine.remove(entry, deadline).await?),
+            Outcome::Published => Ok(quarantine.remove_redriven(entry, deadline).await?),
             Outcome::Rejected(reason) | Outcome::Unfinished(reason) => {
                 if publication.has_progress() {
                     let (destinations, detail) = (publication.not_accepted(), reason.clone());

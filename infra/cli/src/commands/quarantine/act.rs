@@ -177,13 +177,22 @@ impl Selected {
     }
 
     fn cases(&self) -> Result<impl Iterator<Item = Result<Case, Failure>>, Failure> {
-        let lists: Vec<_> = self.lists.iter().map(|list| saved_list::read_list(list)).collect::<Result<_, _>>()?;
+        let lists: Vec<_> = self.lists.iter().map(|list| in_queue_order(list)).collect::<Result<_, _>>()?;
         let is_selected = |case: &Result<Case, Failure>| match (case, &self.consumer) {
             (Ok(case), Some(consumer)) => case.owner == *consumer,
             _ => true,
         };
         Ok(self.found.iter().cloned().map(Ok).chain(lists.into_iter().flatten()).filter(is_selected))
     }
+}
+
+/// Reads a saved list, with its FIFO messages last and in the order in which they left their queues. The list is ordered by
+/// the last failure, which an edit or a failed copy changes.
+fn in_queue_order(list: &str) -> Result<impl Iterator<Item = Result<Case, Failure>> + use<>, Failure> {
+    let is_fifo = |case: &Result<Case, Failure>| case.as_ref().is_ok_and(|case| case.is_fifo);
+    let mut fifo: Vec<Case> = saved_list::read_list(list)?.filter(is_fifo).collect::<Result<_, _>>()?;
+    fifo.sort_by_key(|case| case.first_failed_at);
+    Ok(saved_list::read_list(list)?.filter(move |case| !is_fifo(case)).chain(fifo.into_iter().map(Ok)))
 }
 
 /// Message groups of which a message stays in quarantine, so that later ones must not be sent before it. `None` stands for

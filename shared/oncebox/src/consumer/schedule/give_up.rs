@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::gaps::stalled_for;
-use super::retry_delay::{JITTER, LONGEST_DELAY, TAKEOVER_TIME, deliveries};
+use super::retry_delay::{JITTER, LONGEST_DELAY, SQS_MAX_RECEIVES, TAKEOVER_TIME, deliveries};
 use super::rounds::is_overdue;
 use crate::consumer::groups::Entry;
 use crate::effect::Gap;
@@ -32,8 +32,6 @@ pub(in crate::consumer) struct RetryLimits {
 impl RetryLimits {
     /// Returns whether a message that has just failed was retried long enough.
     pub(in crate::consumer) fn is_exhausted(self, entry: &Entry<'_>, gap: Option<Gap>, now: Timestamp) -> bool {
-        // Before the queue deletes a message, a person must have time to take over.
-        let expires_soon = entry.record.queued_for(now) >= self.queue_retention.saturating_sub(TAKEOVER_TIME);
         // An event that waits is delivered more often, so its receives can end before the window.
         let last = self.last_delivery.or(gap.and(self.max_receive_count));
         let is_last = last.is_some_and(|last| entry.record.receive_count() >= last);
@@ -42,7 +40,21 @@ impl RetryLimits {
             && entry.record.receive_count() >= FULL_GROUP_DELIVERIES
             && stalled.is_some_and(|time| time >= FULL_GROUP_WAIT);
         let advances = stalled.is_some_and(|time| time < self.window);
-        expires_soon || is_last || blocks_predecessor || (!advances && was_retried_for(self.window, entry, now))
+        self.expires_soon(entry, now)
+            || is_last
+            || blocks_predecessor
+            || (!advances && was_retried_for(self.window, entry, now))
+    }
+
+    /// Returns whether even a message that advances must leave the queue now.
+    pub(in crate::consumer) fn is_last_chance(self, entry: &Entry<'_>, now: Timestamp) -> bool {
+        let last = self.last_delivery.or(self.max_receive_count).unwrap_or(SQS_MAX_RECEIVES);
+        self.expires_soon(entry, now) || entry.record.receive_count() >= last
+    }
+
+    /// Before the queue deletes a message, a person must have time to take over.
+    fn expires_soon(self, entry: &Entry<'_>, now: Timestamp) -> bool {
+        entry.record.queued_for(now) >= self.queue_retention.saturating_sub(TAKEOVER_TIME)
     }
 
     /// Returns whether a message blocks its FIFO group because it stops the process, so that it must not run again.

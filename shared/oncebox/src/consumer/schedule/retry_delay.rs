@@ -20,7 +20,7 @@ pub(super) const JITTER: f64 = 0.25;
 /// invocation, which takes 90 minutes on a managed instance.
 const SQS_LIMIT: Duration = Duration::from_secs(10 * 3600);
 /// The greatest `maxReceiveCount` that SQS accepts.
-const SQS_MAX_RECEIVES: u32 = 1000;
+pub(super) const SQS_MAX_RECEIVES: u32 = 1000;
 /// How much later a message that stops the process is delivered again than those that waited for it.
 const AFTER_OTHERS: Duration = Duration::from_secs(30);
 /// How long an invocation needs at most to respond after its last record.
@@ -60,13 +60,15 @@ pub(in crate::consumer) fn retries<'a>(
 ) -> Vec<(&'a Record<'a>, Retry)> {
     let retried = || records.iter().zip(results).filter(|(_, result)| result.is_retried());
     // During an outage, the records that were not started would fail too.
-    let has_failure = retried().any(|(_, result)| result.verdict.error().is_some() && result.gap.is_none());
+    let has_failure =
+        retried().any(|(_, result)| result.verdict.error().is_some() && result.gap.is_none() && !result.continues);
     // If a message with many deliveries has finished, it is soon the turn of the others. They keep half of their receives.
     let advances = records
         .iter()
         .zip(results)
         .any(|(record, result)| record.receive_count() >= MAX_QUICK_RETRIES && !result.is_retried());
     let retry = |record: &Record<'_>, result: &RecordResult| match result.gap {
+        _ if result.continues => Retry::In(result.min_retry_delay),
         Some(gap) => Retry::In(gaps::delay(gap, record.retried_for(now), window, now)),
         None if has_failure => Retry::After(result.min_retry_delay),
         None if advances && record.receive_count() < deliveries(window, JITTER) / 2 => Retry::AtOnce,

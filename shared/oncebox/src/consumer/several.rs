@@ -1,0 +1,188 @@
+//! Runs a message with several events.
+//!
+//! Each event has its own commit and verdict, but SQS knows only the message. It therefore has one fate at a time:
+//!
+//! * It stays in the queue while an event is open. A delivery that runs out of time stores its [`Progress`], and the next
+//!   one continues there.
+//! * Once no event is open, it is acknowledged. If the consumer has given up on an event, the message first moves to
+//!   quarantine, under the first such event. The same transaction closes it, so no further delivery runs its events.
+
+use std::time::Duration;
+
+use super::apply::Processor;
+use super::groups::Entry;
+use super::process::Invocation;
+use super::progress::{Progress, State};
+use super::result::RecordResult;
+use crate::engine::Verdict;
+use crate::quarantine::{Reason, SEVERAL_EVENTS, StoredProgress};
+
+/// A delivery that took less stores no progress, because the next one soon passes the finished events as duplicates.
+const WORTH_SAVING: Duration = Duration::from_secs(1);
+
+/// One delivery of the message.
+struct Run<'a, S> {
+    processor: &'a Processor<S>,
+    entry: &'a Entry<'a>,
+    invocation: &'a Invocation,
+    progress: Progress,
+    /// The events that have run, with their positions.
+    results: Vec<(usize, RecordResult)>,
+    /// Whether an event has left the open ones.
+    has_advanced: bool,
+    is_out_of_time: bool,
+}
+
+impl<S: Clone + Send + Sync + 'static> Processor<S> {
+    pub(super) async fn process_several(
+        &self,
+        entry: &Entry<'_>,
+        stored: Option<StoredProgress>,
+        invocation: &Invocation,
+    ) -> RecordResult {
+        let (start, progress) = (tokio::time::Instant::now(), Progress::new(&entry.events, stored.as_ref()));
+        let mut run = Run {
+            processor: self,
+            entry,
+            invocation,
+            progress,
+            results: Vec::new(),
+            has_advanced: false,
+            is_out_of_time: false,
+        };
+        run.events().await;
+        if run.results.is_empty() && run.is_out_of_time {
+            return RecordResult::new(Verdict::NotStarted);
+        }
+        let mut result = run.result();
+        if let Some((position, reason, verdict)) = run.cause_of_quarantine() {
+            let detail = run.detail(position, &verdict);
+            let event = entry.events.get(position).and_then(|event| event.as_deref().ok());
+            if self.quarantine(entry, event, reason, detail, self.quarantine_deadline(invocation)).await {
+                let message_id = entry.record.message_id.as_deref();
+                tracing::warn!(message_id, events = entry.events.len(), "the message is quarantined");
+                result = RecordResult { quarantined: true, ..RecordResult::new(verdict) };
+            }
+        }
+        if result.is_retried() && (run.is_out_of_time || stored.is_some() || start.elapsed() >= WORTH_SAVING) {
+            let is_saved = self.save_progress(entry, run.progress.to_stored(&entry.events), invocation).await;
+            result.continues = is_saved && run.has_advanced && run.is_out_of_time;
+        }
+        RecordResult { events: run.results, ..result }
+    }
+}
+
+impl<S: Clone + Send + Sync + 'static> Run<'_, S> {
+    async fn events(&mut self) {
+        for position in self.progress.turn() {
+            if !self.event(position).await {
+                return;
+            }
+        }
+        self.progress.next = 0;
+        // The entry in quarantine needs the error of its event, which is not stored, and which may have ended.
+        while let Some(position) = self.first_given_up().filter(|position| self.result_of(*position).is_none()) {
+            if !self.event(position).await {
+                return;
+            }
+        }
+    }
+
+    /// Runs an event, and returns whether the next one can follow.
+    async fn event(&mut self, position: usize) -> bool {
+        let Self { processor, entry, invocation, .. } = *self;
+        let Some(event) = entry.events.get(position) else { return false };
+        let result = processor.process_event(entry, event, invocation).await;
+        if result.verdict == Verdict::NotStarted {
+            self.is_out_of_time = true;
+            self.continue_at(position);
+            return false;
+        }
+        let state = match (result.given_up, result.is_retried()) {
+            (Some(_), _) => State::GivenUp,
+            (None, true) => State::Open,
+            (None, false) => State::Done,
+        };
+        self.progress.set(position, state);
+        self.has_advanced |= state != State::Open;
+        if state == State::Open && invocation.deadline.remaining(processor.committer.database.now()).is_zero() {
+            self.is_out_of_time = true;
+            // An event that had the whole invocation makes way for the others.
+            self.continue_at(position + usize::from(self.results.is_empty()));
+        }
+        self.results.push((position, result));
+        match state {
+            State::Done => true,
+            State::GivenUp => !self.stops_process(),
+            State::Open => !self.is_out_of_time && entry.record.fifo_group().is_none(),
+        }
+    }
+
+    /// On a FIFO queue, every delivery starts with the first open event.
+    fn continue_at(&mut self, position: usize) {
+        if self.entry.record.fifo_group().is_none() {
+            self.progress.next = position;
+        }
+    }
+
+    fn stops_process(&self) -> bool {
+        self.invocation.limits.stops_process(self.entry, self.invocation.now)
+    }
+
+    /// Returns the first event that the consumer has given up on, once no event is open.
+    fn first_given_up(&self) -> Option<usize> {
+        self.progress.with(State::GivenUp).next().filter(|_| self.progress.with(State::Open).next().is_none())
+    }
+
+    fn result_of(&self, position: usize) -> Option<&RecordResult> {
+        self.results.iter().find(|(found, _)| *found == position).map(|(_, result)| result)
+    }
+
+    /// Returns the event under which the message moves to quarantine now, with reason and verdict.
+    fn cause_of_quarantine(&self) -> Option<(usize, Reason, Verdict)> {
+        let (limits, now) = (self.invocation.limits, self.invocation.now);
+        let given_up = |position| {
+            let result = self.result_of(position)?;
+            Some((position, result.given_up?, result.verdict.clone()))
+        };
+        let last = self.results.last().map(|(position, _)| *position);
+        let position = if self.stops_process() { last } else { None };
+        position.and_then(given_up).or_else(|| given_up(self.first_given_up()?)).or_else(|| {
+            let must_leave = limits.is_last_chance(self.entry, now)
+                || (!self.has_advanced && limits.is_exhausted(self.entry, None, now));
+            let first = self.progress.with(State::Open).chain(self.progress.with(State::GivenUp)).next()?;
+            (self.is_out_of_time && must_leave).then(|| (first, Reason::Exhausted, self.unfinished()))
+        })
+    }
+
+    fn unfinished(&self) -> Verdict {
+        let (done, count) = (self.progress.with(State::Done).count(), self.entry.events.len());
+        Verdict::Transient(format!(
+            "the invocation ended before the last event of the message; {done} of {count} are done"
+        ))
+    }
+
+    fn detail(&self, position: usize, verdict: &Verdict) -> String {
+        let (count, error) = (self.entry.events.len(), verdict.error().unwrap_or_default());
+        let left = count - self.progress.with(State::Done).count();
+        let number = position + 1;
+        format!(
+            "{error}; this is event {number}, the first of {left} not done; the message has {count} events, and \
+             {SEVERAL_EVENTS}"
+        )
+    }
+
+    /// Returns the result of a message that is not quarantined: that of a retried event, if there is one.
+    fn result(&self) -> RecordResult {
+        let results = || self.results.iter().map(|(_, result)| result);
+        let late = self.is_out_of_time.then(|| RecordResult::new(self.unfinished()));
+        let rank = |result: &&RecordResult| (result.given_up.is_none() && result.is_retried(), result.verdict.rank());
+        // Of equal results, the first one counts.
+        let worst = results().chain(&late).rev().max_by_key(rank);
+        RecordResult {
+            gap: worst.and_then(|result| result.gap),
+            min_retry_delay: results().map(|result| result.min_retry_delay).max().unwrap_or_default(),
+            ..RecordResult::new(worst.map_or(Verdict::Duplicate, |result| result.verdict.clone()))
+        }
+    }
+}
