@@ -31,15 +31,6 @@ fn a_missing_outbox_is_retried() {
 }
 
 #[test]
-fn a_missing_route_is_retried() {
-    let routes = r#"{"Order": ["arn:aws:sns:eu-central-1:1:orders"]}"#.parse().unwrap();
-    given()
-        .consumer(|kit| builder(kit).outbox(kit.outbox().routes(routes)).on(emit).build())
-        .when(payment("a", Pay))
-        .then_transient("has no route");
-}
-
-#[test]
 fn an_invalid_name_of_a_table_is_retried() {
     for name in ["${Inbox}", "", "!Ref Inbox"] {
         given()

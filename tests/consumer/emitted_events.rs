@@ -113,6 +113,8 @@ fn an_endless_loop_of_events_is_stopped() {
 
 #[test]
 fn an_event_must_have_a_route() {
-    rejected(Some(r#"{"Order": ["https://q"]}"#), &note("x"), &["no route", "\"Notebook\""]);
+    notes(Some(r#"{"Order": ["https://q"]}"#))
+        .when(&note("x"))
+        .then_transient("has no route: the routes have neither \"Notebook\"");
     notes(Some(r#"{"Notebook/Note": ["https://q"]}"#)).when(&note("x")).then_applied();
 }

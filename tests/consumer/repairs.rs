@@ -4,15 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
-use futures::future::BoxFuture;
 use oncebox::consumer::{Consumer, HandlerError, RecordResult, Verdict};
-use oncebox::dynamodb::{Database, Item, Page, Query, Store, StoreError, WriteError};
+use oncebox::dynamodb::{Database, Store};
 use oncebox::effect::Insert;
 use oncebox::event::Message;
 use oncebox::operations::{Entry, Quarantine};
 use oncebox::time::Deadline;
 use oncebox_testing::{Fault, MemoryStore, Operation, ScriptedStore, SqsBatch, database, item, text};
+use oncebox_tests::WriteOnly;
 
 use crate::fixture::Does::Pay;
 use crate::fixture::{Payment, event_json};
@@ -94,43 +93,4 @@ async fn a_redelivery_waits_while_a_repair_cannot_be_ruled_out() {
     quarantine.remove(&entry, bank.deadline()).await.unwrap();
     assert!(bank.deliver("m-1", 2).await.is_retried());
     assert!(bank.memory.items("ledger").is_empty());
-}
-
-/// The role of a consumer without an inbox in the example system, which can read no table.
-#[derive(Debug)]
-struct WriteOnly(MemoryStore);
-
-impl Store for WriteOnly {
-    fn get<'a>(&'a self, table: &'a str, _: Item) -> BoxFuture<'a, Result<Option<Item>, StoreError>> {
-        let (table, code) = (table.to_owned(), "AccessDeniedException".to_owned());
-        Box::pin(async { Err(StoreError { operation: "GetItem", table, code, source: "denied".into() }) })
-    }
-
-    fn transact<'a>(
-        &'a self,
-        actions: Vec<TransactWriteItem>,
-        token: &'a str,
-    ) -> BoxFuture<'a, Result<(), WriteError>> {
-        self.0.transact(actions, token)
-    }
-
-    fn put(&self, put: Put) -> BoxFuture<'_, Result<(), WriteError>> {
-        self.0.put(put)
-    }
-
-    fn update(&self, update: Update) -> BoxFuture<'_, Result<(), WriteError>> {
-        self.0.update(update)
-    }
-
-    fn scan<'a>(&'a self, _: &'a str, _: Option<&'a str>, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        panic!("a consumer does not scan")
-    }
-
-    fn query<'a>(&'a self, _: Query<'a>, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        panic!("a consumer does not query")
-    }
-
-    fn delete_batch<'a>(&'a self, _: &'a str, _: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
-        panic!("a consumer does not delete")
-    }
 }

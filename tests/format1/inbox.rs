@@ -7,8 +7,8 @@ use oncebox::effect::{Effects, Insert, Upsert};
 use oncebox::event::Message;
 use oncebox::inbox::{IdempotentRequest, InboxTable};
 use oncebox::outbox::{CommitError, Outbox, Transaction};
-use oncebox_testing::{Fault, Operation, SqsBatch, item, number, text};
-use oncebox_tests::Paid;
+use oncebox_testing::{Fault, Operation, SqsBatch, database, item, number, text};
+use oncebox_tests::{Paid, WriteOnly};
 
 use crate::system::{System, message, with_other_data};
 
@@ -76,15 +76,14 @@ async fn a_new_inbox_remembers_its_events_without_the_old_one() {
 
 async fn post(system: &System, inbox: &InboxTable, key: &str, body: &str) -> Result<(), CommitError> {
     let request = IdempotentRequest::new("order-api", "iam:a", &key.parse().unwrap(), body).response("order 2");
-    let outbox = Outbox::new(system.database.clone(), "outbox", "/shop").inbox_in(inbox.clone());
+    let outbox = Outbox::new(database(WriteOnly(system.store.clone())), "outbox", "/shop").inbox_in(inbox.clone());
     outbox.commit(Transaction::new().idempotent(request).emit(Paid { account: "a".to_owned() })).await.map(drop)
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_repeated_request_gets_its_stored_response_without_a_read() {
+async fn a_repeated_request_gets_its_stored_response_without_the_permission_to_read() {
     for inbox in inboxes() {
         let system = System::in_memory().await;
-        system.store.always(Operation::Get, Fault::RequestLost);
         post(&system, &inbox, "new", "one book").await.unwrap();
         for (key, stored) in [(STORED_KEY, "order 1"), ("new", "order 2")] {
             let same = post(&system, &inbox, key, "one book").await;
@@ -113,8 +112,8 @@ async fn a_failure_while_the_format_is_detected_changes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_first_commit_to_an_old_table_needs_more_requests() {
-    for (inbox, requests) in [("inbox", 4), ("new-inbox", 2)] {
+async fn an_old_table_needs_two_requests_to_be_recognised_and_a_read_for_each_commit() {
+    for (inbox, requests) in [("inbox", 6), ("new-inbox", 2)] {
         let system = System::in_memory().await;
         let consumer = system.billing().inbox(inbox).build().unwrap();
         for account in ["lost", "unknown"] {

@@ -12,6 +12,7 @@ mod server;
 mod stack;
 mod stream;
 mod tables;
+mod write_only;
 
 pub use capture::Capture;
 pub use client::{dynamo_client, sqs_client};
@@ -29,3 +30,4 @@ pub use tables::{IndexSpec, TableSpec, create_table};
 pub use aws_sdk_dynamodb;
 pub use futures::future::Either;
 pub use oncebox;
+pub use write_only::WriteOnly;

@@ -19,6 +19,7 @@ const LETTERS: [(State, char); 3] = [(State::Open, 'o'), (State::Done, 'd'), (St
 #[derive(Debug)]
 pub(super) struct Progress {
     states: Vec<State>,
+    events_hash: String,
     /// Where a delivery starts, so that slow failures do not keep the events behind them from running.
     pub(super) next: usize,
 }
@@ -26,20 +27,25 @@ pub(super) struct Progress {
 impl Progress {
     /// Continues from `stored`, if that describes these events.
     pub(super) fn new(events: &Events, stored: Option<&StoredProgress>) -> Self {
-        let stored = stored.filter(|stored| stored.events_hash == hash(events));
-        let restored = stored.and_then(|stored| {
-            Some(Self { states: parse(&stored.events, events.len())?, next: stored.next_event.min(events.len()) })
-        });
-        restored.unwrap_or_else(|| Self { states: vec![State::Open; events.len()], next: 0 })
+        // Hashed now, because little time is left when the progress is stored.
+        let events_hash = hash(events);
+        let stored = stored.filter(|stored| stored.events_hash == events_hash);
+        let restored = stored.and_then(|stored| Some((parse(&stored.events, events.len())?, stored.next_event)));
+        let (states, next) = restored.unwrap_or_else(|| (vec![State::Open; events.len()], 0));
+        Self { states, events_hash, next }
     }
 
     /// Returns the stored form, in which `d120 q1 o79` stands for 200 events.
-    pub(super) fn to_stored(&self, events: &Events) -> StoredProgress {
+    pub(super) fn to_stored(&self) -> StoredProgress {
         let runs = self.states.chunk_by(PartialEq::eq).filter_map(|run| {
             let (_, letter) = LETTERS.iter().find(|(state, _)| run.first() == Some(state))?;
             Some(format!("{letter}{}", run.len()))
         });
-        StoredProgress { events: Vec::from_iter(runs).join(" "), events_hash: hash(events), next_event: self.next }
+        StoredProgress {
+            events: Vec::from_iter(runs).join(" "),
+            events_hash: self.events_hash.clone(),
+            next_event: self.next,
+        }
     }
 
     pub(super) fn set(&mut self, position: usize, state: State) {
@@ -63,10 +69,15 @@ impl Progress {
 }
 
 fn hash(events: &Events) -> String {
-    let identity = |event: &Result<_, _>| {
-        event.as_deref().ok().map(|event: &crate::event::Envelope| [&event.source, &event.id].map(String::clone))
-    };
-    sha256_hex(&serde_json::json!(Vec::from_iter(events.iter().map(identity))).to_string())
+    let mut identities = Vec::new();
+    for event in events {
+        for text in event.as_ref().map_or([""; 2], |event| [&event.source, &event.id]) {
+            identities.extend_from_slice(text.as_bytes());
+            // UTF-8 does not have this byte.
+            identities.push(0xFF);
+        }
+    }
+    sha256_hex(&identities)
 }
 
 fn parse(text: &str, count: usize) -> Option<Vec<State>> {
@@ -94,7 +105,7 @@ mod tests {
         progress.set(1, State::GivenUp);
         progress.set(2, State::Done);
         progress.next = 3;
-        let stored = progress.to_stored(&events("abcde"));
+        let stored = progress.to_stored();
         assert_eq!(stored.events, "o1 q1 d1 o2");
         assert_eq!(Progress::new(&events("abcde"), Some(&stored)).turn(), [3, 4, 0]);
         assert_eq!(Progress::new(&events("abdce"), Some(&stored)).turn(), [0, 1, 2, 3, 4]);

@@ -65,7 +65,7 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
             }
         }
         if result.is_retried() && (run.is_out_of_time || stored.is_some() || start.elapsed() >= WORTH_SAVING) {
-            let is_saved = self.save_progress(entry, run.progress.to_stored(&entry.events), invocation).await;
+            let is_saved = self.save_progress(entry, run.progress.to_stored(), invocation).await;
             result.continues = is_saved && run.has_advanced && run.is_out_of_time;
         }
         RecordResult { events: run.results, ..result }
