@@ -20,6 +20,7 @@ mod fifo_groups;
 mod fixture;
 mod gaps;
 mod inbox_key;
+mod inbox_layout;
 mod inbox_window;
 mod isolation;
 mod lambda_events;

@@ -20,7 +20,9 @@ const PAGE_ROWS: i32 = 1000;
 /// Returns the event keys that the inbox of a function may have.
 pub(crate) async fn in_inbox<'k>(aws: &Aws, function: &Function, keys: &'k [String]) -> Vec<&'k String> {
     let Some(table) = function.setting("INBOX_TABLE") else { return Vec::new() };
-    if function.setting("FORMAT_1_INBOX_TABLE").is_some() {
+    if function.setting("FORMAT_1_INBOX_TABLE").is_some()
+        || matches!(function.setting("INBOX_LAYOUT"), Some("both" | "spread"))
+    {
         return keys.iter().collect();
     }
     let partition_key = function.setting("INBOX_PARTITION_KEY").unwrap_or("pk");

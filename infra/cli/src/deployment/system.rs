@@ -21,6 +21,7 @@ const SETTINGS: &[&str] = &[
     "DLQ_RETENTION_DAYS",
     "EVENT_SOURCE",
     "FORMAT_1_INBOX_TABLE",
+    "INBOX_LAYOUT",
     "INBOX_PARTITION_KEY",
     "INBOX_SORT_KEY",
     "INBOX_TABLE",

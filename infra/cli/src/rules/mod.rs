@@ -3,6 +3,7 @@
 mod consumers;
 mod doctor;
 mod finding;
+mod inbox_indexes;
 mod outbox;
 mod policy;
 mod replay;

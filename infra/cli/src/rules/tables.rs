@@ -18,6 +18,7 @@ impl Doctor<'_> {
             }
         }
         self.check_inboxes();
+        self.check_inbox_indexes();
         for table in system.values("OUTBOX_TABLE").into_iter().chain(system.values("QUARANTINE_TABLE")) {
             self.check_keys(table, &["pk", "sk"], "use a table with these keys");
         }

@@ -8,7 +8,7 @@ use super::{Delivery, Verdict};
 use crate::dynamodb::{Database, StoreError, WriteError, check_size};
 use crate::effect::{Effects, MeasuredItems, OnConditionFailed};
 use crate::event::{Cause, Emit, Envelope};
-use crate::inbox::{InboxKey, InboxTable, TransactionFailure};
+use crate::inbox::{InboxKey, InboxLayout, InboxTable, TransactionFailure};
 use crate::outbox::{Outbox, Row};
 use crate::telemetry::redacted_message;
 
@@ -43,7 +43,8 @@ pub(crate) enum Attempt {
 
 impl Committer {
     pub(crate) fn inbox_key(&self, event: &Envelope, now: Timestamp) -> Option<InboxKey> {
-        let table = self.inbox.clone()?;
+        // The database converts the row to the table's layout.
+        let table = self.inbox.clone()?.layout(InboxLayout::Plain);
         Some(InboxKey::in_table(table, &self.consumer, event, now, crate::inbox::row_lifetime(self.inbox_window)))
     }
 

@@ -176,6 +176,8 @@ impl IdempotentRequest {
 
     /// Compares the request with the row that has its key.
     pub(crate) fn compare(&self, stored: &Item) -> Option<RepeatedRequest> {
+        let mut stored = stored.clone();
+        super::layout::make_plain(&mut stored);
         if stored.string(names::CONTENT_HASH)? != self.body_hash {
             return Some(RepeatedRequest::Different);
         }

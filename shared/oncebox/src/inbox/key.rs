@@ -6,6 +6,7 @@ use aws_sdk_dynamodb::types::builders::ConditionCheckBuilder;
 use jiff::Timestamp;
 
 use super::InboxTable;
+use super::layout::make_plain;
 use crate::dynamodb::attributes::{Attributes, number, string};
 use crate::dynamodb::{CancelCode, CancelReason, Item, WriteError};
 use crate::event::Envelope;
@@ -94,6 +95,9 @@ impl InboxKey {
     }
 
     /// Creates the key like [`new`](Self::new), for a table with its own key and TTL names.
+    ///
+    /// It is one row, so it does not find a row that was written before a change to the layout
+    /// [`Spread`](super::InboxLayout::Spread).
     #[must_use]
     pub fn in_table(table: InboxTable, consumer: &str, envelope: &Envelope, now: Timestamp, window: Duration) -> Self {
         let window = i64::try_from(window.as_secs()).unwrap_or(i64::MAX);
@@ -116,7 +120,9 @@ impl InboxKey {
     /// Returns the primary key of the row.
     #[must_use]
     pub fn item_key(&self) -> Item {
-        self.table.item_key(&self.pk)
+        let mut key = self.table.item_key(&self.pk);
+        self.table.rows().convert(&mut key);
+        key
     }
 
     /// Returns the action for your transaction, which fails if the key exists.
@@ -129,7 +135,9 @@ impl InboxKey {
             (names::EVENT_TYPE, string(&self.event.event_type)),
             (names::CONTENT_HASH, string(self.event.content_hash())),
         ];
-        self.table.put(&self.pk, self.expires_at, attributes)
+        let mut action = self.table.put(&self.pk, self.expires_at, attributes)?;
+        action.put.iter_mut().for_each(|put| self.table.rows().convert(&mut put.item));
+        Ok(action)
     }
 
     /// Returns a check that fails if the key exists.
@@ -148,6 +156,9 @@ impl InboxKey {
 
     /// Compares a stored row with this event: a duplicate, or another event with the same id.
     pub(crate) fn compare(&self, row: Option<&Item>) -> TransactionFailure {
+        let mut row = row.cloned();
+        row.iter_mut().for_each(make_plain);
+        let row = row.as_ref();
         match row.and_then(|row| row.string(names::CONTENT_HASH)) {
             Some(hash) if self.event.contradicts(&hash) => TransactionFailure::IdReused,
             None if row.is_some_and(|row| BodyHash::of(&self.event).contradicts(row)) => TransactionFailure::IdReused,

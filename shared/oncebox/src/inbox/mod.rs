@@ -8,6 +8,7 @@ mod age;
 pub(crate) mod applied;
 mod idempotency;
 mod key;
+mod layout;
 mod retention;
 mod table;
 
@@ -16,6 +17,7 @@ pub(crate) use age::{RaisedWindow, row_lifetime, too_old};
 pub use idempotency::{IdempotencyKey, IdempotentRequest, InvalidIdempotencyKey};
 pub(crate) use idempotency::{MAX_RESPONSE, RepeatedRequest};
 pub use key::{InboxKey, TransactionFailure};
+pub use layout::InboxLayout;
 pub(crate) use retention::days;
 pub use retention::{InboxWindowTooShort, Retention};
 pub use table::InboxTable;

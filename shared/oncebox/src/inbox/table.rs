@@ -7,6 +7,7 @@ use aws_sdk_dynamodb::types::{
     AttributeValue, ConditionCheck, Put, ReturnValuesOnConditionCheckFailure, TransactWriteItem,
 };
 
+use super::layout::{InboxLayout, Rows};
 use crate::config::Reader;
 use crate::dynamodb::attributes::{number, string, strings};
 use crate::dynamodb::{Database, Item};
@@ -35,18 +36,27 @@ pub struct InboxTable {
     sort_key: Option<Arc<str>>,
     ttl: Arc<str>,
     replaces: Option<Arc<str>>,
+    layout: InboxLayout,
 }
 
 impl InboxTable {
     /// Names a table with the partition key `pk`, no sort key, and the TTL attribute `expires_at`.
     pub fn new(name: impl Into<Arc<str>>) -> Self {
-        Self { name: name.into(), partition_key: "pk".into(), sort_key: None, ttl: "expires_at".into(), replaces: None }
+        Self {
+            name: name.into(),
+            partition_key: "pk".into(),
+            sort_key: None,
+            ttl: "expires_at".into(),
+            replaces: None,
+            layout: InboxLayout::Plain,
+        }
     }
 
-    /// Reads `INBOX_TABLE`, and the optional `INBOX_PARTITION_KEY`, `INBOX_SORT_KEY`, `INBOX_TTL_ATTRIBUTE` and
-    /// `FORMAT_1_INBOX_TABLE`.
+    /// Reads `INBOX_TABLE`, and the optional `INBOX_PARTITION_KEY`, `INBOX_SORT_KEY`, `INBOX_TTL_ATTRIBUTE`,
+    /// `INBOX_LAYOUT` and `FORMAT_1_INBOX_TABLE`.
     pub fn read(reader: &mut Reader) -> Self {
         let usual = Self::new(reader.string("INBOX_TABLE"));
+        let layout = reader.parse_or("INBOX_LAYOUT", usual.layout);
         let mut name = |setting: &str| reader.optional::<String>(setting).map(Arc::from);
         Self {
             name: usual.name,
@@ -54,6 +64,7 @@ impl InboxTable {
             sort_key: name("INBOX_SORT_KEY"),
             ttl: name("INBOX_TTL_ATTRIBUTE").unwrap_or(usual.ttl),
             replaces: name("FORMAT_1_INBOX_TABLE"),
+            layout,
         }
     }
 
@@ -72,6 +83,16 @@ impl InboxTable {
         Self { ttl: attribute.into(), ..self }
     }
 
+    /// Chooses a layout that keeps the rows out of the table's indexes.
+    pub fn layout(self, layout: InboxLayout) -> Self {
+        Self { layout, ..self }
+    }
+
+    pub(super) fn rows(&self) -> Rows {
+        let Self { name, partition_key, sort_key, layout, .. } = self.clone();
+        Rows { layout, table: name, partition_key, sort_key }
+    }
+
     /// Names an inbox of stored format 1 (keys `pk` and `sk`) that this table replaces. Every commit then writes to both,
     /// and a row in either makes the event a duplicate. Remove the old table after the inbox window has passed.
     ///
@@ -83,6 +104,7 @@ impl InboxTable {
 
     /// Returns a database through which this table also has the rows of stored format 1.
     pub(crate) fn open(&self, database: &Database) -> Database {
+        let database = &self.rows().open(database);
         let Self { name, partition_key, ttl, replaces, .. } = self.clone();
         match replaces.filter(|old_table| *old_table != name || self.sort_key.is_some()) {
             Some(old_table) => format1::mirror(database, &name, Mirror { old_table, partition_key, ttl }),
@@ -120,6 +142,7 @@ impl InboxTable {
             sort_key: self.sort_key.or(other.sort_key),
             ttl: if self.ttl == usual.ttl { other.ttl } else { self.ttl },
             replaces: self.replaces.or(other.replaces),
+            layout: if self.layout == usual.layout { other.layout } else { self.layout },
         }
     }
 

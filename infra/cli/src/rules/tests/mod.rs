@@ -54,6 +54,33 @@ fn what_was_deleted_after_the_deployment_is_found() {
 }
 
 #[test]
+fn an_index_that_gets_inbox_rows_is_found() {
+    for (keys, layout, expected) in [
+        (&["event_type"][..], "plain", Some("to prefixed")),
+        (&["SK", "content_hash"], "plain", Some("to prefixed")),
+        (&["customer", "processed_at"], "plain", Some("to prefixed")),
+        (&["event_type", "created_at"], "plain", None),
+        (&["event_type"], "prefixed", None),
+        (&["SK", "pk"], "prefixed", Some("to spread")),
+        (&["SK", "pk"], "spread", None),
+        (&["SK", "GSI1SK"], "plain", None),
+    ] {
+        let mut facts = good();
+        let key = |name: &&str| crate::deployment::facts::Key { name: (*name).to_owned(), is_string: true };
+        let table = facts.tables.get_mut("inbox").unwrap();
+        table.keys.push(key(&"SK"));
+        table.indexes.insert("own".to_owned(), keys.iter().map(key).collect());
+        let settings = [("INBOX_SORT_KEY", "SK"), ("INBOX_LAYOUT", layout)];
+        facts.system.functions[0].settings.extend(settings.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        match (&run(&facts)[..], expected) {
+            ([], None) => {}
+            ([finding], Some(fix)) => assert!(finding.check == "inbox-index" && finding.fix.contains(fix), "{keys:?}"),
+            _ => panic!("{keys:?} {layout}: {:?}", checks(&facts)),
+        }
+    }
+}
+
+#[test]
 fn a_scheduled_producer_is_not_a_sweeper() {
     let mut facts = good();
     let producer = function("nightly", &[("EVENT_SOURCE", "/nightly"), ("OUTBOX_KEEP_DAYS", "0")], Vec::new());

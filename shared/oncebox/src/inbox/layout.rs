@@ -1,0 +1,233 @@
+//! Keeps inbox rows out of the indexes of a user's table.
+//!
+//! The rest of the library knows only the plain layout. A layer around the [`Store`] converts its requests, and adds the
+//! row's other key to the same transaction, so that an event is recognised across a change of the layout.
+
+use std::str::FromStr;
+use std::sync::Arc;
+
+use aws_sdk_dynamodb::types::{ConditionCheck, Put, TransactWriteItem, Update};
+use futures::future::BoxFuture;
+
+use super::key::names;
+use super::table::SORT_KEY_VALUE;
+use crate::dynamodb::attributes::{Attributes, string};
+use crate::dynamodb::{CancelCode, Database, Item, Page, Query, Store, StoreError, WriteError};
+use crate::event::sha256_hex;
+
+const PREFIX: &str = "oncebox_";
+const ATTRIBUTES: [&str; 4] = [names::PROCESSED_AT, names::EVENT_TYPE, names::CONTENT_HASH, names::RESPONSE];
+
+/// How inbox rows are stored in a table that has indexes (setting `INBOX_LAYOUT`).
+///
+/// Each layout works beside the next one in this list, so a deployment or a rollback can take one step. Keep
+/// [`Both`](Self::Both) for one inbox window before you go back from [`Spread`](Self::Spread).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum InboxLayout {
+    /// Attributes such as `event_type`, and the sort key `INBOX`.
+    #[default]
+    Plain,
+    /// All attributes except for the keys and the TTL begin with `oncebox_`, so no index on your attributes has the rows.
+    Prefixed,
+    /// Writes each row with the sort keys of both its neighbours, for the way from one to the other.
+    Both,
+    /// Prefixed, and each row has a sort key of its own, so an index on the sort key has no busy partition. Each commit
+    /// also checks the key `INBOX`, which needs the permission `dynamodb:ConditionCheckItem`.
+    Spread,
+}
+
+impl FromStr for InboxLayout {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "plain" => Ok(Self::Plain),
+            "prefixed" => Ok(Self::Prefixed),
+            "both" => Ok(Self::Both),
+            "spread" => Ok(Self::Spread),
+            _ => Err("must be plain, prefixed, both or spread"),
+        }
+    }
+}
+
+/// The layout of one table.
+#[derive(Debug, Clone)]
+pub(super) struct Rows {
+    pub(super) layout: InboxLayout,
+    pub(super) table: Arc<str>,
+    pub(super) partition_key: Arc<str>,
+    pub(super) sort_key: Option<Arc<str>>,
+}
+
+impl Rows {
+    /// Returns a database that stores plain inbox rows in this layout.
+    pub(super) fn open(self, database: &Database) -> Database {
+        if self.layout == InboxLayout::Plain {
+            return database.clone();
+        }
+        database.with_layer(|inner| Layer { inner, rows: self })
+    }
+
+    /// Converts a plain row or key to the one that this layout writes first.
+    pub(super) fn convert(&self, row: &mut Item) {
+        if self.layout != InboxLayout::Plain {
+            for name in ATTRIBUTES {
+                let renamed = row.remove(name).map(|value| (format!("{PREFIX}{name}"), value));
+                row.extend(renamed);
+            }
+        }
+        if self.layout == InboxLayout::Spread
+            && let Some(spread) = self.spread(row)
+        {
+            *row = spread;
+        }
+    }
+
+    /// Returns a plain row or key with a sort key of its own, if the layout has two keys.
+    fn spread(&self, row: &Item) -> Option<Item> {
+        let name = self.sort_key.as_ref().filter(|_| matches!(self.layout, InboxLayout::Both | InboxLayout::Spread))?;
+        let pk = row.string(&self.partition_key).filter(|_| row.string(name).as_deref() == Some(SORT_KEY_VALUE))?;
+        let mut row = row.clone();
+        row.insert(name.to_string(), string(format!("{SORT_KEY_VALUE}#{:.16}", sha256_hex(&*pk))));
+        Some(row)
+    }
+
+    /// Converts an action if it adds or checks an inbox row, and returns the action for the row's other key.
+    fn convert_action(&self, action: &mut TransactWriteItem) -> Option<TransactWriteItem> {
+        let is_ours = |table: &str, condition: &str| {
+            table == &*self.table && matches!(condition, "attribute_not_exists(pk)" | "attribute_not_exists(#pk)")
+        };
+        if let Some(check) = &action.condition_check {
+            let key = self.spread(&check.key).filter(|_| is_ours(&check.table_name, &check.condition_expression))?;
+            let mut other = check.clone();
+            other.key = key;
+            return Some(TransactWriteItem::builder().condition_check(other).build());
+        }
+        let put = action.put.as_mut().filter(|put| {
+            is_ours(&put.table_name, put.condition_expression().unwrap_or_default()) && self.is_inbox_row(&put.item)
+        })?;
+        let is_key = |name: &String| **name == *self.partition_key || Some(name.as_str()) == self.sort_key.as_deref();
+        let plain_key: Item = put.item.clone().into_iter().filter(|(name, _)| is_key(name)).collect();
+        self.convert(&mut put.item);
+        if self.layout == InboxLayout::Both {
+            let mut other = put.clone();
+            other.item = self.spread(&put.item)?;
+            return Some(TransactWriteItem::builder().put(other).build());
+        }
+        self.spread(&plain_key)?;
+        let check = ConditionCheck::builder()
+            .table_name(&put.table_name)
+            .set_key(Some(plain_key))
+            .set_condition_expression(put.condition_expression.clone())
+            .set_expression_attribute_names(put.expression_attribute_names.clone())
+            .set_return_values_on_condition_check_failure(put.return_values_on_condition_check_failure.clone());
+        Some(TransactWriteItem::builder().condition_check(check.build().ok()?).build())
+    }
+
+    /// The table also has the user's items, which must stay as they are.
+    fn is_inbox_row(&self, row: &Item) -> bool {
+        [names::PROCESSED_AT, names::CONTENT_HASH].iter().all(|name| row.contains_key(*name))
+            && row.string(&self.partition_key).is_some_and(|pk| pk.contains('#'))
+            && self.sort_key.as_ref().is_none_or(|name| row.string(name).as_deref() == Some(SORT_KEY_VALUE))
+    }
+}
+
+/// Gives a row of any layout the plain attributes.
+pub(super) fn make_plain(row: &mut Item) {
+    for name in ATTRIBUTES {
+        let renamed = row.remove(&format!("{PREFIX}{name}")).map(|value| (name.to_owned(), value));
+        row.extend(renamed);
+    }
+}
+
+#[derive(Debug)]
+struct Layer {
+    inner: Arc<dyn Store>,
+    rows: Rows,
+}
+
+impl Layer {
+    /// Reports the failure of an added action as that of the action that it belongs to.
+    async fn transact_converted(&self, mut actions: Vec<TransactWriteItem>, token: &str) -> Result<(), WriteError> {
+        let converted = actions.iter_mut().enumerate();
+        let (positions, added): (Vec<usize>, Vec<_>) =
+            converted.filter_map(|(position, action)| Some((position, self.rows.convert_action(action)?))).unzip();
+        let count = actions.len();
+        actions.extend(added);
+        let mut result = self.inner.transact(actions, token).await;
+        if let Err(WriteError::Cancelled(reasons)) = &mut result {
+            for (position, other) in positions.into_iter().zip(reasons.split_off(count.min(reasons.len()))) {
+                if let Some(reason) = reasons.get_mut(position).filter(|reason| reason.code == CancelCode::None) {
+                    *reason = other;
+                }
+            }
+            reasons.iter_mut().filter_map(|reason| reason.item.as_mut()).for_each(make_plain);
+        }
+        result
+    }
+
+    async fn get_either(&self, key: Item) -> Result<Option<Item>, StoreError> {
+        for key in self.rows.spread(&key).into_iter().chain([key]) {
+            if let Some(mut row) = self.inner.get(&self.rows.table, key).await? {
+                make_plain(&mut row);
+                return Ok(Some(row));
+            }
+        }
+        Ok(None)
+    }
+}
+
+#[deny(clippy::missing_trait_methods, reason = "a default method would hide that of the inner store")]
+impl Store for Layer {
+    fn transact<'a>(
+        &'a self,
+        actions: Vec<TransactWriteItem>,
+        token: &'a str,
+    ) -> BoxFuture<'a, Result<(), WriteError>> {
+        Box::pin(self.transact_converted(actions, token))
+    }
+
+    fn get<'a>(&'a self, table: &'a str, key: Item) -> BoxFuture<'a, Result<Option<Item>, StoreError>> {
+        if table == &*self.rows.table { Box::pin(self.get_either(key)) } else { self.inner.get(table, key) }
+    }
+
+    fn update(&self, update: Update) -> BoxFuture<'_, Result<(), WriteError>> {
+        self.inner.update(update)
+    }
+
+    fn put(&self, put: Put) -> BoxFuture<'_, Result<(), WriteError>> {
+        self.inner.put(put)
+    }
+
+    fn delete_batch<'a>(&'a self, table: &'a str, keys: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
+        self.inner.delete_batch(table, keys)
+    }
+
+    fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
+        self.inner.query(query, start)
+    }
+
+    fn scan<'a>(
+        &'a self,
+        table: &'a str,
+        index: Option<&'a str>,
+        start: Option<Item>,
+    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+        self.inner.scan(table, index, start)
+    }
+
+    fn resend_after(&self) -> Option<std::time::Duration> {
+        self.inner.resend_after()
+    }
+
+    fn query_prefix<'a>(
+        &'a self,
+        query: Query<'a>,
+        sort_key: &'a str,
+        prefix: &'a str,
+        start: Option<Item>,
+    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+        self.inner.query_prefix(query, sort_key, prefix, start)
+    }
+}
