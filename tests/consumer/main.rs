@@ -23,6 +23,7 @@ mod inbox_key;
 mod inbox_layout;
 mod inbox_window;
 mod isolation;
+mod item_errors;
 mod lambda_events;
 mod logs;
 mod message_bodies;

@@ -34,6 +34,8 @@ mod idempotent_api {
     struct Posted {
         client: String,
         key: IdempotencyKey,
+        method: String,
+        path: String,
         body: String,
     }
 
@@ -44,11 +46,12 @@ mod idempotent_api {
         order: Put,
         order_placed: Emit,
     ) -> (u16, String) {
-        let Posted { client, key, body } = posted;
+        let Posted { client, key, method, path, body } = posted;
         let created = |response: &str| (201, response.to_owned());
         let status = |status: u16| (status, String::new());
         let failed = |error: &CommitError| (500, error.to_string());
-        let request = IdempotentRequest::new("place-order", &client, &key, &body).response(&response);
+        let content = format!("{method} {path}\n{body}");
+        let request = IdempotentRequest::new("place-order", &client, &key, &content).response(&response);
         let transaction = Transaction::new().put(order).emit(order_placed).idempotent(request);
         match outbox.commit(transaction).await {
             Ok(_) => created(&response),

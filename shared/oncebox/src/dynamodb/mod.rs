@@ -21,8 +21,8 @@ pub use error::{CancelCode, CancelReason, StoreError, WriteError};
 pub(crate) use limits::{check_size, item_bytes};
 pub use retry::Database;
 pub use store::{Page, Query, Store};
-pub(crate) use structs::to_put;
 pub use structs::{NotAnItem, to_item};
+pub(crate) use structs::{mismatch, to_put};
 pub(crate) use table::{Action, Actions, INVALID_KEY};
 pub use table::{IntoAttribute, Table, Write};
 #[cfg(feature = "consumer")]

@@ -62,7 +62,7 @@ impl Reads {
     /// # Errors
     /// Returns a temporary error if the request failed or the item does not have the shape of `T`.
     pub async fn get_as<T: DeserializeOwned>(&self, table: &str, key: Item) -> Result<Option<T>, HandlerError> {
-        self.get(table, key).await?.map(|item| from_item(table, item)).transpose()
+        self.get(table, key).await?.map(|item| from_item(table, item, "")).transpose()
     }
 
     /// Selects the items whose partition key `key` is the string `value`. The function needs `dynamodb:Query`.
@@ -145,12 +145,17 @@ impl Collection {
     /// # Errors
     /// Returns a temporary error if a request failed or an item does not have the shape of `T`.
     pub async fn all_as<T: DeserializeOwned>(&self) -> Result<Vec<T>, HandlerError> {
-        self.all().await?.into_iter().map(|item| from_item(&self.table, item)).collect()
+        let hint = match (&self.index, &self.prefix) {
+            (Some(_), _) => "; an index has only the attributes that it projects",
+            (None, None) => "; if the partition has several kinds of items, select one with begins_with",
+            (None, Some(_)) => "",
+        };
+        self.all().await?.into_iter().map(|item| from_item(&self.table, item, hint)).collect()
     }
 }
 
-fn from_item<T: DeserializeOwned>(table: &str, item: Item) -> Result<T, HandlerError> {
-    // The error of serde_dynamo can quote the item.
-    serde_dynamo::from_item(item)
-        .map_err(|_| HandlerError::transient(format!("the item from table {table:?} does not have the expected shape")))
+fn from_item<T: DeserializeOwned>(table: &str, item: Item, hint: &str) -> Result<T, HandlerError> {
+    serde_dynamo::from_item(item.clone()).map_err(|_| {
+        HandlerError::transient(format!("an item of table {table:?} {}{hint}", crate::dynamodb::mismatch::<T>(item)))
+    })
 }

@@ -14,7 +14,6 @@ mod message;
 #[cfg(feature = "opentelemetry")]
 mod otel;
 mod sameness;
-#[cfg(feature = "consumer")]
 pub(crate) mod shape;
 mod trace;
 

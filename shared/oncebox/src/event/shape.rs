@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use serde_path_to_error::Segment;
 
+#[cfg(feature = "consumer")]
 use super::{Envelope, Malformed, lenient};
 
 const MISSING: &str = "missing field `";
@@ -17,6 +18,7 @@ const MISSING: &str = "missing field `";
 const MAX_SEARCHED_BYTES: usize = 1 << 20;
 
 /// Parses the data of an event. Languages with one type of number can write an integer as `250.0`.
+#[cfg(feature = "consumer")]
 pub(crate) fn parse<E: DeserializeOwned>(event: &Envelope) -> Result<E, Malformed> {
     if let Ok(data) = serde_json::from_str(event.data.get()) {
         return Ok(data);
@@ -33,7 +35,7 @@ pub(crate) fn parse<E: DeserializeOwned>(event: &Envelope) -> Result<E, Malforme
 }
 
 /// Returns what is wrong with `data`, such as "the field `items[2].price` must be u64".
-fn explain<E: DeserializeOwned>(data: &str) -> Option<String> {
+pub(crate) fn explain<E: DeserializeOwned>(data: &str) -> Option<String> {
     let error = serde_path_to_error::deserialize::<_, E>(&mut serde_json::Deserializer::from_str(data)).err()?;
     let mut path: Vec<Segment> = error.path().iter().cloned().collect();
     let message = error.inner().to_string();

@@ -122,7 +122,7 @@ pub(crate) enum RepeatedRequest {
 impl IdempotentRequest {
     /// Identifies a request. `api` names its kind and must not be the name of a consumer, and `client` must be an
     /// authenticated identity, never a value supplied by the caller. `body` is what two requests with the same key must
-    /// have in common, preferably the parsed request in a canonical form instead of its raw bytes.
+    /// have in common: method, path and query if they vary, and the body, preferably parsed and in a canonical form.
     pub fn new(api: &str, client: &str, key: &IdempotencyKey, body: &str) -> Self {
         let request = bounded_key(format!("{}#{key}", escape_hash_sign(client)));
         Self {

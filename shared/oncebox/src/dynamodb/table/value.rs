@@ -7,7 +7,7 @@ use bigdecimal::BigDecimal;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::dynamodb::Item;
+use crate::dynamodb::{Item, mismatch};
 
 /// Significant digits of a number (DynamoDB quotas, "Number").
 const MAX_DIGITS: u64 = 38;
@@ -99,8 +99,7 @@ pub(super) fn from_item<T: DeserializeOwned>(item: Item) -> Result<T, String> {
     if let Some(value) = adapted(long_number_as_string).or_else(|| adapted(bytes_as_list)) {
         return Ok(value);
     }
-    // The error of serde_dynamo can quote the item.
-    serde_dynamo::from_item(item).map_err(|_| format!("the item does not fit the type {}", type_name::<T>()))
+    serde_dynamo::from_item(item.clone()).map_err(|_| format!("the item {}", mismatch::<T>(item)))
 }
 
 /// Replaces every value that `adapt` has a replacement for, and returns whether there was one.
