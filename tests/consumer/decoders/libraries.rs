@@ -59,6 +59,8 @@ fn a_pointer_to_s3_is_quarantined_and_its_content_is_accepted() {
         (location.to_string(), "ExtendedPayloadSize", "300000"),
         (json!({"S3BucketName": "large", "S3Key": "0c6e"}).to_string(), "SQSLargePayloadSize", "300000"),
         (json!(["com.amazon.sqs.javamessaging.MessageS3Pointer", location]).to_string(), "other", "1"),
+        (format!("// uploaded\n{location}"), "ExtendedPayloadSize", "300000"),
+        (" ".to_owned(), "ExtendedPayloadSize", "300000"),
         ("0c6e".to_owned(), "S3MessageBodyKey", "(large)0c6e"),
     ] {
         let with_body = |body: &str| SqsMessage::body(body).attribute("id", "e-1").attribute(name, value);

@@ -3,18 +3,16 @@
 //! A handler whose fields all have defaults would accept such a message as empty. The inbox would then have its id, and
 //! refuse the real content.
 
-use std::collections::BTreeMap;
-
-use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use super::field::follow;
 use super::message::RawMessage;
 use crate::event::{Envelope, lenient};
-use crate::json;
 
 /// The message attributes with which the extended clients of SQS and SNS mark a pointer.
 const SIZE_ATTRIBUTES: [&str; 2] = ["ExtendedPayloadSize", "SQSLargePayloadSize"];
+/// Bytes of a pointer at most. A key of S3 has up to 1,024.
+const MAX_POINTER: usize = 2048;
 /// The message attribute of a client for Node.js, which ends with the object's key. The body is that key.
 const KEY_ATTRIBUTE: &str = "S3MessageBodyKey";
 /// Fields and message attributes that say where missing data is: those of CloudEvents, and that of NServiceBus.
@@ -26,12 +24,10 @@ const REMEDY: &str = "which the consumer does not follow; put the content into t
 /// Returns whether the whole body is a pointer. An operator can replace it by the content, and keep the attributes.
 pub(super) fn is_s3_pointer(message: &RawMessage<'_>) -> bool {
     let body = message.body().trim();
-    let has_key = || {
-        let members: BTreeMap<String, IgnoredAny> = json::object(body).unwrap_or_default();
-        members.keys().any(|name| name.eq_ignore_ascii_case("s3Key"))
-    };
+    let is_not_content =
+        || body.is_empty() || (body.len() <= MAX_POINTER && body.to_ascii_lowercase().contains("s3key"));
     is_pointer_with_class(body)
-        || (SIZE_ATTRIBUTES.iter().any(|name| message.attribute(name).is_some()) && has_key())
+        || (SIZE_ATTRIBUTES.iter().any(|name| message.attribute(name).is_some()) && is_not_content())
         || message.attribute(KEY_ATTRIBUTE).is_some_and(|location| location.ends_with(body))
 }
 
