@@ -15,6 +15,7 @@ mod table;
 #[cfg(feature = "consumer")]
 mod turns;
 
+pub(crate) use attempts::FailedWrite;
 pub use attributes::Item;
 pub use client::DynamoStore;
 pub use error::{CancelCode, CancelReason, StoreError, WriteError};
@@ -26,7 +27,4 @@ pub(crate) use structs::{mismatch, to_put};
 pub(crate) use table::{Action, Actions, INVALID_KEY};
 pub use table::{IntoAttribute, Table, Write};
 #[cfg(feature = "consumer")]
-pub(crate) use {
-    attempts::FailedWrite,
-    turns::{ConditionalWrite, Turn, Turns},
-};
+pub(crate) use turns::{ConditionalWrite, Turn, Turns};
