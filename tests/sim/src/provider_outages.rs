@@ -33,6 +33,8 @@ const PATIENCE: u64 = 4 * MAX_RECOVERY;
 const ACCOUNTS: u64 = 100;
 /// The seconds at the beginning of an outage in which the breakers open.
 const ONSET: u64 = 120;
+/// How long a call to a healthy provider can wait afterwards, in milliseconds.
+const MAX_HEALTHY_WAIT: u64 = 1000;
 
 #[derive(Clone, Copy)]
 struct Outage {
@@ -65,8 +67,16 @@ const USUAL: Outage = Outage {
     has_breaker: true,
 };
 const LONG: Outage = Outage { key: "hang_6_hours", difference: "6 hours", limit: 648, seconds: 6 * 3600, ..USUAL };
+const TWO_PROVIDERS: Outage = Outage {
+    key: "two_providers",
+    difference: "30 calls a second with a key, of which 27 go to a healthy provider",
+    limit: 0,
+    per_second: 30,
+    kind: |number| if number.is_multiple_of(10) { WITH_KEY } else { HEALTHY },
+    ..USUAL
+};
 
-const OUTAGES: [Outage; 11] = [
+const OUTAGES: [Outage; 13] = [
     Outage { key: "no_breaker", difference: "`CIRCUIT_BREAKER=off`", limit: 600, has_breaker: false, ..USUAL },
     USUAL,
     LONG,
@@ -78,18 +88,18 @@ const OUTAGES: [Outage; 11] = [
         ..LONG
     },
     Outage { key: "errors", difference: "refused connections and status 500", failure: Failure::Refuses, ..USUAL },
-    Outage { key: "tenfold", difference: "10 calls a second", limit: 250, per_second: 10, ..USUAL },
+    Outage { key: "tenfold", difference: "10 calls a second", per_second: 10, ..USUAL },
     Outage { key: "fifo", difference: "a FIFO queue with 100 groups", is_fifo: true, ..USUAL },
+    Outage { key: "fifo_6_hours", difference: "the same for 6 hours", is_fifo: true, ..LONG },
     Outage { key: "one_instance", difference: "1 instance", limit: 15, instances: 1, ..USUAL },
     Outage { key: "many_instances", difference: "200 instances", limit: 600, instances: 200, ..USUAL },
     Outage { key: "with_key", difference: "calls with a key", limit: 0, kind: |_| WITH_KEY, ..USUAL },
+    TWO_PROVIDERS,
     Outage {
-        key: "two_providers",
-        difference: "50 calls a second with a key, of which 45 go to a healthy provider",
-        limit: 0,
-        per_second: 50,
-        kind: |number| if number.is_multiple_of(10) { WITH_KEY } else { HEALTHY },
-        ..USUAL
+        key: "two_without_breaker",
+        difference: "the same with `CIRCUIT_BREAKER=off`",
+        has_breaker: false,
+        ..TWO_PROVIDERS
     },
 ];
 
@@ -119,7 +129,8 @@ pub fn write_provider_table() -> io::Result<bool> {
     for (outage, run) in OUTAGES.iter().zip(runs) {
         let (Outage { key, difference, limit, .. }, cost) = (outage, run.join().unwrap());
         let OutageCost { calls, need_operator, recovery, healthy_waits, errors } = cost;
-        if need_operator > *limit || recovery > MAX_RECOVERY || errors > 0 {
+        let delays_healthy = outage.has_breaker && healthy_waits.is_some_and(|[_, later]| later > MAX_HEALTHY_WAIT);
+        if need_operator > *limit || recovery > MAX_RECOVERY || delays_healthy || errors > 0 {
             eprintln!("{key} FAILS: {cost:?}");
             is_good = false;
         }
