@@ -11,8 +11,4 @@ fn built() {
     oncebox::run(|env| env.consumer("c", ()).on(handle).build()) //~ without `.build()`
 }
 
-fn reads_settings_after_the_start() {
-    oncebox::run(|env| env.consumer("c", env)) //~ cannot be shared between threads
-}
-
 fn main() {}

@@ -448,6 +448,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     }
 
     /// Sets the item, if any, that an event without a handler advances. Handlers that return [`UpsertNext`] need this.
+    /// In a consumer that [retries](Self::retry_unhandled) such events, it applies to the [ignored](Self::ignore) types.
     ///
     /// The item records the types that it has skipped. If you add a handler later, a replay of a skipped event is
     /// quarantined, because it can no longer be applied in order.

@@ -27,6 +27,9 @@ pub struct Env {
     settings: RefCell<Reader>,
     /// Its `settings` have moved to the field above.
     parts: EnvParts,
+    /// Created once, although each outbox asks for it.
+    #[cfg(feature = "relay")]
+    publisher: std::cell::OnceCell<Arc<dyn Publisher>>,
 }
 
 /// What an [`Env`] consists of. The test kit replaces the clients, each of which calls AWS or the provider if it is `None`.
@@ -92,7 +95,12 @@ impl EnvParts {
         let no_settings = || Reader::new(|_| None);
         let settings = std::mem::replace(&mut self.settings, no_settings()).strict();
         // The result of `fn(&Env) -> impl Function` borrows its argument, so only a lifetime that `wire` can name will do.
-        let env: &'static Env = Box::leak(Box::new(Env { settings: settings.into(), parts: self }));
+        let env: &'static Env = Box::leak(Box::new(Env {
+            settings: settings.into(),
+            parts: self,
+            #[cfg(feature = "relay")]
+            publisher: std::cell::OnceCell::new(),
+        }));
         let function = wire(env).prepare(env).await;
         let settings = env.settings.replace(no_settings());
         match function {
@@ -203,6 +211,7 @@ impl Env {
     }
 
     /// Returns the outbox with the settings of [`outbox::Config`], for a function that you [`serve`](Self::serve) yourself.
+    /// With `.outbox(env.outbox())`, a consumer that emits does not start without these settings.
     #[must_use]
     pub fn outbox(&self) -> Outbox {
         self.outbox_of(None)
@@ -239,7 +248,8 @@ impl Env {
 
     #[cfg(feature = "relay")]
     fn publisher(&self) -> Arc<dyn Publisher> {
-        self.parts.publisher.clone().unwrap_or_else(|| crate::aws::publisher(self.aws()))
+        let publisher = || self.parts.publisher.clone().unwrap_or_else(|| crate::aws::publisher(self.aws()));
+        Arc::clone(self.publisher.get_or_init(publisher))
     }
 
     pub(super) fn optional(&self, name: &str) -> Option<String> {
