@@ -18,18 +18,20 @@ fn every_missing_or_invalid_setting_is_logged() {
             &["INBOX_TABLE is not set", "ACCOUNTS_TABLE", "INBOX_WINDOW_DAYS is invalid"],
         ),
         ("inventory", &[], &["INBOX_TABLE", "OUTBOX_TABLE", "STOCK_TABLE", "EVENT_SOURCE"]),
-        ("order-projection", &[], &["ORDER_STATUS_TABLE", "QUARANTINE_TABLE", "MAX_RECEIVE_COUNT"]),
+        ("order-projection", &[], &["ORDER_STATUS_TABLE", "QUARANTINE_TABLE"]),
     ];
     for (function, environment, expected) in cases {
         let output = Command::new(functions_folder().join(function))
             .env_clear()
             .envs([("AWS_LAMBDA_RUNTIME_API", "127.0.0.1:9"), ("AWS_LAMBDA_FUNCTION_NAME", function)])
             .envs([("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", "128"), ("AWS_LAMBDA_FUNCTION_VERSION", "1")])
+            .envs([("AWS_REGION", "eu-central-1"), ("AWS_EC2_METADATA_DISABLED", "true")])
             .envs(environment.iter().copied())
             .output()
             .unwrap();
         assert!(!output.status.success(), "{function}");
         let log = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(log.lines().count(), 1, "{log}");
         for text in expected {
             assert!(log.contains(text), "{function} does not log {text:?}: {log}");
         }

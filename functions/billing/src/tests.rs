@@ -1,5 +1,3 @@
-use std::sync::Arc;
-
 use oncebox::config::Reader;
 use oncebox::consumer::Consumer;
 use oncebox::dynamodb::Item;
@@ -7,16 +5,19 @@ use oncebox::quarantine::Reason;
 use oncebox_testing::{Fault, Given, Scenario, SqsMessage, item, number, text};
 use order_events::{OrderLine, OrderPlaced, PaymentDeclined, Rejection, StockRejected, StockReserved};
 
-use crate::{Config, consumer};
+use crate::{Config, consumer, function};
 
-fn billing() -> Scenario<Consumer<Arc<Config>>> {
+fn billing() -> Scenario<Consumer> {
+    given().function(function)
+}
+
+fn given() -> Given {
     Given::new()
         .setting("ACCOUNTS_TABLE", "accounts")
         .setting("CHARGES_TABLE", "charges")
         .table("accounts", ["account_id"])
         .table("charges", ["order_id"])
         .item("accounts", item([("account_id", text("a-1")), ("balance_cents", number(1000))]))
-        .consumer(|kit| consumer(Config::read(kit.settings()).unwrap(), kit.database()))
 }
 
 fn line(account: &str, amount_cents: u64) -> OrderLine {
@@ -153,4 +154,12 @@ fn every_missing_setting_is_named() {
     for name in ["INBOX_TABLE", "QUARANTINE_TABLE", "MAX_RECEIVE_COUNT", "ACCOUNTS_TABLE", "CHARGES_TABLE"] {
         assert!(error.contains(name), "{error}");
     }
+}
+
+#[test]
+fn the_consumer_without_an_env_applies_an_event_too() {
+    given()
+        .consumer(|kit| consumer(Config::read(kit.settings()).unwrap(), kit.database()))
+        .when(&placed("a-1", 450))
+        .then_item("accounts", ["a-1"], balance_is(550, 1));
 }

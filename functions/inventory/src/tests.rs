@@ -6,22 +6,23 @@ use oncebox::event::{Cause, TraceContext};
 use oncebox_testing::{Fault, Given, MemoryPublisher, MemoryStore, Scenario, SqsMessage, item, number, text};
 use order_events::{OrderLine, OrderPlaced, PaymentDeclined, Rejection, StockRejected, StockReserved};
 
-use crate::{Config, consumer};
+use crate::{Config, consumer, function};
 
 fn pens(available: u32) -> Item {
     item([("sku", text("pen")), ("available", number(available))])
 }
 
-fn inventory() -> Scenario<Consumer<Arc<Config>>> {
+fn inventory() -> Scenario<Consumer> {
+    given().function(function)
+}
+
+fn given() -> Given {
     Given::new()
         .setting("STOCK_TABLE", "stock")
         .setting("EVENT_SOURCE", "/shop/inventory")
         .setting("ROUTES", r#"{"Order": ["arn:aws:sns:eu-central-1:000000000000:orders"]}"#)
         .table("stock", ["sku"])
         .item("stock", pens(10))
-        .consumer(|kit| {
-            consumer(Config::read(kit.settings()).unwrap(), kit.database(), || Arc::new(MemoryPublisher::default()))
-        })
 }
 
 fn placed(sku: &str, quantity: u32) -> OrderPlaced {
@@ -140,4 +141,14 @@ fn the_stock_of_an_unpaid_order_is_released_once() {
         .republished()
         .then_duplicate()
         .then_item("stock", ["pen"], available_is(10));
+}
+
+#[test]
+fn the_consumer_without_an_env_applies_an_event_too() {
+    given()
+        .consumer(|kit| {
+            consumer(Config::read(kit.settings()).unwrap(), kit.database(), || Arc::new(MemoryPublisher::default()))
+        })
+        .when(&placed("pen", 3))
+        .then_item("stock", ["pen"], available_is(7));
 }

@@ -9,7 +9,7 @@ use oncebox_testing::{Given, ProviderResult, Scenario, ScriptedTransport};
 use order_events::{OrderLine, PaymentCaptured};
 use provider_token::ProviderToken;
 
-use crate::{Config, consumer};
+use crate::{Config, consumer, function};
 
 /// The time after which another delivery can continue a call.
 const LEASE: Duration = Duration::from_secs(120);
@@ -92,4 +92,17 @@ fn every_missing_or_invalid_setting_is_named() {
     {
         assert!(error.contains(problem), "{error}");
     }
+}
+
+#[test]
+fn the_function_sends_the_token_of_its_secret() {
+    let wired = Given::new()
+        .setting("MAIL_URL", "https://provider.test")
+        .setting("MAIL_TOKEN_SECRET", "token")
+        .function(function);
+    wired.kit().provider("AWS").on_send(Response::new(200, r#"{"SecretString": "s3cret"}"#));
+    let provider = wired.kit().provider("MAIL");
+    wired.when(&paid()).then_applied();
+    let [request] = <[_; 1]>::try_from(provider.requests()).unwrap();
+    assert_eq!(request.headers()["authorization"], "Bearer s3cret");
 }

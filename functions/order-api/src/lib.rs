@@ -22,10 +22,11 @@ use std::sync::Arc;
 
 use lambda_http::http::{Method, StatusCode, header};
 use lambda_http::request::RequestContext;
-use lambda_http::{Body, Error, Request, RequestExt, Response};
+use lambda_http::{Body, Error, Request, RequestExt, Response, service_fn};
 use oncebox::dynamodb::Database;
 use oncebox::inbox::{IdempotencyKey, InvalidIdempotencyKey};
 use oncebox::relay::Publisher;
+use oncebox::{Env, Function};
 use tracing::Instrument;
 
 pub use config::Config;
@@ -35,6 +36,12 @@ use problem::Problem;
 use trace::Origin;
 
 const MAX_BODY: usize = 16 * 1024;
+
+/// Wires the API. It has several routes and its own errors, so it serves `lambda_http` instead of using [`Env::api`].
+pub fn function(env: &Env) -> impl Function {
+    let api = Api { orders: Orders::new(env.read(Config::read_from), env.database(), env.outbox()) };
+    env.serve(async move { lambda_http::run(service_fn(|request| api.handle(request))).await })
+}
 
 /// The HTTP API.
 #[derive(Debug)]
@@ -46,7 +53,8 @@ impl Api {
     /// Creates the API.
     #[must_use]
     pub fn new(config: Config, database: Database, publisher: impl FnOnce() -> Arc<dyn Publisher>) -> Self {
-        Self { orders: Orders::new(config, database, publisher) }
+        let outbox = config.outbox.outbox_with_publisher(database.clone(), publisher);
+        Self { orders: Orders::new(config, database, outbox) }
     }
 
     /// Handles a request.

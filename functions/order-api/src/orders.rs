@@ -1,14 +1,10 @@
-use std::sync::Arc;
-
-use aws_sdk_dynamodb::error::BuildError;
-use aws_sdk_dynamodb::types::{AttributeValue, ConditionCheck, Put};
+use aws_sdk_dynamodb::types::AttributeValue;
 use lambda_http::Request;
 use lambda_http::http::StatusCode;
-use oncebox::dynamodb::{Database, Item, StoreError};
+use oncebox::dynamodb::{Database, Item, StoreError, Table};
 use oncebox::event::Emit;
 use oncebox::inbox::{IdempotencyKey, IdempotentRequest};
 use oncebox::outbox::{CommitError, Outbox, Transaction};
-use oncebox::relay::Publisher;
 use oncebox::telemetry::redacted_message;
 use order_events::{OrderLine, OrderPlaced};
 use serde::{Deserialize, Serialize};
@@ -33,6 +29,9 @@ const MAX_ID: usize = 64;
 #[derive(Debug)]
 pub(crate) struct Orders {
     config: Config,
+    orders: Table,
+    accounts: Table,
+    stock: Table,
     database: Database,
     outbox: Outbox,
 }
@@ -64,6 +63,16 @@ impl Placed {
     }
 }
 
+/// An order as it is stored.
+#[derive(Serialize)]
+struct OrderRow<'a> {
+    #[serde(flatten)]
+    line: &'a OrderLine,
+    placed_by: &'a str,
+    created_at: i64,
+    version: u32,
+}
+
 /// An order as the API returns it.
 #[derive(Debug, Serialize)]
 pub(crate) struct Order {
@@ -77,10 +86,16 @@ pub(crate) struct Order {
 }
 
 impl Orders {
-    pub(crate) fn new(config: Config, database: Database, publisher: impl FnOnce() -> Arc<dyn Publisher>) -> Self {
-        let outbox = config.outbox.outbox_with_publisher(database.clone(), publisher);
+    pub(crate) fn new(config: Config, database: Database, outbox: Outbox) -> Self {
         let outbox = outbox.inbox(config.inbox_table.as_str());
-        Self { config, database, outbox }
+        Self {
+            orders: Table::new(&config.orders_table, ["order_id"]),
+            accounts: Table::new(&config.accounts_table, ["account_id"]),
+            stock: Table::new(&config.stock_table, ["sku"]),
+            config,
+            database,
+            outbox,
+        }
     }
 
     pub(crate) fn origin(&self, request: &Request) -> Origin {
@@ -101,9 +116,9 @@ impl Orders {
         let request = IdempotentRequest::new(API, &client, key, &body)
             .response(placed.body.as_str())
             .remember_for(self.config.idempotency_window);
-        let invalid = |error: BuildError| Problem::internal().because(redacted_message(&error));
-        let account = self.check_account(&order, &client).map_err(invalid)?;
-        let article = self.check_article(&order).map_err(invalid)?;
+        let account = self.accounts.item(&order.account_id).if_eq(OWNED_BY, &client);
+        // Orders of one article can conflict here, as they do when stock is reserved, and are then retried by the outbox.
+        let article = self.stock.item(&order.sku).if_eq("price_cents", order.price_cents);
         let line = OrderLine {
             order_id: placed.order_id.clone(),
             amount_cents: order.amount_cents(),
@@ -111,9 +126,11 @@ impl Orders {
             sku: order.sku,
             quantity: order.quantity,
         };
-        let put = self.put(&line, client).map_err(invalid)?;
+        let created_at = self.database.now().as_millisecond();
+        let insert = self.orders.insert(OrderRow { line: &line, placed_by: &client, created_at, version: 1 });
         let event = Emit::new(&OrderPlaced { line }).sequence(1).cause(origin.cause(&placed.order_id));
-        let transaction = Transaction::new().check(account).check(article).put(put).emit(event).idempotent(request);
+        let transaction =
+            Transaction::new().apply(account).apply(article).apply(insert).emit(event).idempotent(request);
         match self.outbox.commit(transaction).await {
             Ok(_) => Ok(placed),
             Err(CommitError::AlreadyCommitted { response }) => {
@@ -142,43 +159,6 @@ impl Orders {
             amount_cents: number(&order, "amount_cents"),
             status: status.map(|status| text(&status, "status")),
         }))
-    }
-
-    fn check_account(&self, order: &NewOrder, client: &str) -> Result<ConditionCheck, BuildError> {
-        ConditionCheck::builder()
-            .table_name(&self.config.accounts_table)
-            .key("account_id", AttributeValue::S(order.account_id.clone()))
-            .condition_expression(format!("{OWNED_BY} = :client"))
-            .expression_attribute_values(":client", AttributeValue::S(client.to_owned()))
-            .build()
-    }
-
-    /// Checks the price. Orders of one article can conflict here, as they do when stock is reserved, and are then retried by
-    /// the outbox.
-    fn check_article(&self, order: &NewOrder) -> Result<ConditionCheck, BuildError> {
-        ConditionCheck::builder()
-            .table_name(&self.config.stock_table)
-            .key("sku", AttributeValue::S(order.sku.clone()))
-            .condition_expression("price_cents = :price")
-            .expression_attribute_values(":price", AttributeValue::N(order.price_cents.to_string()))
-            .build()
-    }
-
-    fn put(&self, line: &OrderLine, client: String) -> Result<Put, BuildError> {
-        let text = |value: &str| AttributeValue::S(value.to_owned());
-        let number = |value: &dyn ToString| AttributeValue::N(value.to_string());
-        Put::builder()
-            .table_name(&self.config.orders_table)
-            .item("order_id", text(&line.order_id))
-            .item("account_id", text(&line.account_id))
-            .item("sku", text(&line.sku))
-            .item("quantity", number(&line.quantity))
-            .item("amount_cents", number(&line.amount_cents))
-            .item(PLACED_BY, AttributeValue::S(client))
-            .item("created_at", number(&self.database.now().as_millisecond()))
-            .item("version", number(&1))
-            .condition_expression("attribute_not_exists(order_id)")
-            .build()
     }
 }
 

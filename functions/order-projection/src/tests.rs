@@ -1,18 +1,17 @@
-use std::sync::Arc;
-
 use oncebox::consumer::Consumer;
 use oncebox::dynamodb::Item;
 use oncebox::quarantine::Reason;
 use oncebox_testing::{Given, Scenario, SqsMessage, number, text};
 use order_events::{OrderLine, OrderPlaced, PaymentCaptured, PaymentDeclined, Rejection, StockRejected, StockReserved};
 
-use crate::{Config, consumer};
+use crate::{Config, consumer, function};
 
-fn projection() -> Scenario<Consumer<Arc<Config>>> {
-    Given::new()
-        .setting("ORDER_STATUS_TABLE", "order_status")
-        .table("order_status", ["order_id"])
-        .consumer(|kit| consumer(Config::read(kit.settings()).unwrap(), kit.database()))
+fn projection() -> Scenario<Consumer> {
+    given().function(function)
+}
+
+fn given() -> Given {
+    Given::new().setting("ORDER_STATUS_TABLE", "order_status").table("order_status", ["order_id"])
 }
 
 fn line() -> OrderLine {
@@ -90,4 +89,13 @@ fn an_unknown_event_waits_for_its_handler() {
         .when(SqsMessage::json("OrderAnnotated", "{}").sequence(2))
         .then_transient("no handler")
         .then_nothing_written();
+}
+
+#[test]
+fn the_consumer_without_an_env_applies_an_event_too() {
+    given().consumer(|kit| consumer(Config::read(kit.settings()).unwrap(), kit.database())).when(placed()).then_item(
+        "order_status",
+        ["o-1"],
+        status_is("PLACED", 1),
+    );
 }

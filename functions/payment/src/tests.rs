@@ -9,7 +9,7 @@ use oncebox_testing::{Fault, Given, MemoryPublisher, ProviderResult, Scenario, S
 use order_events::{OrderLine, PaymentCaptured, PaymentDeclined, StockReserved};
 use provider_token::ProviderToken;
 
-use crate::{Config, consumer};
+use crate::{Config, consumer, function};
 
 const EVENT_ID: &str = "0190a3e4-7b1c-4def-8a00-000000000001";
 
@@ -126,4 +126,18 @@ fn every_missing_setting_is_named() {
     {
         assert!(error.contains(&format!("{name} is not set")), "{error}");
     }
+}
+
+#[test]
+fn the_function_sends_the_token_of_its_secret() {
+    let wired = Given::new()
+        .setting("PAYMENT_URL", "https://provider.test")
+        .setting("PAYMENT_TOKEN_SECRET", "token")
+        .function(function);
+    wired.kit().provider("AWS").on_send(Response::new(200, r#"{"SecretString": "s3cret"}"#));
+    let provider = wired.kit().provider("PAYMENT");
+    provider.on_send(captured());
+    wired.when(reserved()).then_emitted(|event: &PaymentCaptured, _| assert_eq!(event.capture_id, "c-1"));
+    let [request] = <[_; 1]>::try_from(provider.requests()).unwrap();
+    assert_eq!(request.headers()["authorization"], "Bearer s3cret");
 }

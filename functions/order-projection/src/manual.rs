@@ -1,0 +1,37 @@
+//! The same consumer without [`Env`], for a program that has its own runtime and clients.
+
+use std::sync::Arc;
+
+use oncebox::config::{ConfigError, Reader};
+use oncebox::consumer::{self, Consumer};
+use oncebox::dynamodb::Database;
+
+use crate::{CONSUMER, with_handlers};
+
+/// Settings, read from environment variables.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Config {
+    /// The settings of every consumer.
+    pub consumer: consumer::Config,
+    /// `ORDER_STATUS_TABLE`.
+    pub order_status_table: String,
+}
+
+impl Config {
+    /// Reads the settings, or returns an error that lists every setting that is missing or invalid.
+    pub fn read(mut reader: Reader) -> Result<Self, ConfigError> {
+        let config = Self {
+            consumer: consumer::Config::without_inbox(&mut reader),
+            order_status_table: reader.string("ORDER_STATUS_TABLE"),
+        };
+        reader.finish(config)
+    }
+}
+
+/// Builds the consumer, or returns an error if it could not work with these settings.
+pub fn consumer(config: Config, database: Database) -> Result<Consumer<Arc<Config>>, consumer::BuildError> {
+    let config = Arc::new(config);
+    let consumer =
+        Consumer::with_state(CONSUMER, database, Arc::clone(&config)).config(&config.consumer).retry_unhandled();
+    with_handlers(consumer, |config| &config.order_status_table).build()
+}

@@ -1,0 +1,62 @@
+//! The same consumer without [`Env`], for a program that has its own runtime and clients.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use oncebox::config::{ConfigError, Reader};
+use oncebox::consumer::{self, Consumer};
+use oncebox::dynamodb::Database;
+use oncebox::http::{self, Transport};
+use oncebox::outbox;
+use oncebox::relay::Publisher;
+use provider_token::ProviderToken;
+
+use crate::{CONSUMER, capture, read_key_lifetime};
+
+/// Settings, read from environment variables.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Config {
+    /// The settings of every consumer.
+    pub consumer: consumer::Config,
+    /// The settings of every producer.
+    pub outbox: outbox::Config,
+    /// The payment provider: `PENDING_CALLS_TABLE`, `PAYMENT_URL`, `PAYMENT_ALLOW_HTTP`.
+    pub provider: http::Config,
+    /// `PAYMENT_TOKEN_SECRET`: the ARN of the secret with the provider's bearer token.
+    pub token_secret: String,
+    /// `PAYMENT_KEY_LIFETIME_HOURS`, default 24: how long the provider remembers an idempotency key.
+    pub key_lifetime: Duration,
+}
+
+impl Config {
+    /// Reads the settings, or returns an error that lists every setting that is missing or invalid.
+    pub fn read(mut reader: Reader) -> Result<Self, ConfigError> {
+        let config = Self {
+            consumer: consumer::Config::read(&mut reader),
+            outbox: outbox::Config::read(&mut reader),
+            provider: http::Config::read(&mut reader, "PAYMENT"),
+            token_secret: reader.string("PAYMENT_TOKEN_SECRET"),
+            key_lifetime: read_key_lifetime(&mut reader),
+        };
+        reader.finish(config)
+    }
+}
+
+/// Builds the consumer, or returns an error if it could not work with these settings.
+pub fn consumer(
+    config: Config,
+    database: Database,
+    transport: Arc<dyn Transport>,
+    token: ProviderToken,
+    publisher: impl FnOnce() -> Arc<dyn Publisher>,
+) -> Result<Consumer<Arc<Config>>, consumer::BuildError> {
+    let provider = config.provider.provider(transport).credentials(move || token.clone().headers());
+    let config = Arc::new(config);
+    Consumer::with_state(CONSUMER, database.clone(), Arc::clone(&config))
+        .config(&config.consumer)
+        .retry_unhandled()
+        .outbox(config.outbox.outbox_with_publisher(database, publisher))
+        .http(provider)
+        .on(|event, config: Arc<Config>| capture(event, config.key_lifetime))
+        .build()
+}
