@@ -137,7 +137,7 @@ class FromGit(Products, Step):
         source = project.folder / "src"
         # A copy of the first consumer that keeps its balance in the order.
         library = (source / "lib.rs").read_text().replace("charge-order", "ship-order").replace("ACCOUNTS", "ORDERS")
-        library = re.sub(r'\.key\("account_id.*', lambda line: line[0].replace("account", "order"), library)
+        library = library.replace('["account_id"]', '["order_id"]').replace("item(&order.account_id)", "item(&order.order_id)")
         (source / "bin/ship-order.rs").write_text(f"{(source / 'bin/charge-order.rs').read_text()}pub mod orders {{\n{library}}}")
         self.addCleanup((source / "bin/ship-order.rs").unlink)
         self.edit(project.folder / "template.yaml", "Resources:\n", "Resources:\n" + documented("getting-started.md", "ShipOrder:"))
