@@ -4,6 +4,7 @@
 mod adoption_after;
 mod adoption_before;
 mod calls;
+mod consumer;
 mod effects;
 mod formats;
 mod how_to;
@@ -11,6 +12,7 @@ mod opentelemetry;
 #[rustfmt::skip] // It has the default format, as in the reader's project.
 #[path = "../../templates/starter/src/lib.rs"]
 mod orders;
+mod producer;
 mod readme;
 mod tables;
 

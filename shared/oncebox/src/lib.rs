@@ -1,5 +1,35 @@
 //! oncebox makes every event's effect happen exactly once on AWS Lambda.
 //!
+//! This is a whole consumer. If SQS delivers an order twice, it is counted once:
+//!
+//! ```no_run
+//! use oncebox::prelude::*;
+//! use serde::{Deserialize, Serialize};
+//!
+//! #[derive(Serialize, Deserialize)]
+//! pub struct OrderPlaced {
+//!     pub order_id: String,
+//!     pub sku: String,
+//!     pub quantity: u32,
+//! }
+//! oncebox::event!(OrderPlaced = "OrderPlaced", aggregate "Order", id order_id);
+//!
+//! async fn count(order: Message<OrderPlaced>, stock: Table) -> Result<Effects, HandlerError> {
+//!     Ok(Effects::new().apply(stock.item(&order.sku).add("sold", order.quantity)))
+//! }
+//!
+//! pub fn sales(env: &Env) -> impl Function {
+//!     env.consumer("sales", env.table("STOCK_TABLE", ["sku"])).on(count)
+//! }
+//!
+//! fn main() {
+//!     oncebox::run(sales)
+//! }
+//! ```
+//!
+//! It needs the features `aws` and `consumer`, and the settings `INBOX_TABLE`, `QUARANTINE_TABLE` and `STOCK_TABLE`. Read on at
+//! `Env`, which also wires producers, the relay and the sweeper.
+//!
 //! SQS and SNS deliver at least once, but with oncebox the *effect* happens exactly once:
 //!
 //! 1. A producer commits its business change and the event in one DynamoDB transaction ([`outbox`]).
@@ -14,9 +44,9 @@
 //! * `relay`: publishes the outbox.
 //! * `consumer`: processes SQS messages.
 //! * `http`: calls as effects, over HTTP or through any client.
-//! * `aws`: SDK clients and logs for a function's `main`.
+//! * `aws`: SDK clients and logs for a function's `main`. With `consumer` or `relay`, it adds `run` and `Env`.
 //! * `opentelemetry`: one trace from the producer through all consumers, with `tracing-opentelemetry` 0.34.
-//! * `operations`: what the command-line tool `oncebox` needs. It can change in every release.
+//! * `operations`: what the command-line tool `oncebox` and the test kit need.
 //!
 //! The crate `oncebox-testing` has a test kit and an in-memory DynamoDB.
 

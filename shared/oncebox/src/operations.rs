@@ -1,7 +1,6 @@
 //! Reads and repairs the tables of a running system.
 //!
-//! The command-line tool `oncebox` is made of these items, and does the same without a program of your own. They can change
-//! in every release.
+//! The command-line tool `oncebox` is made of these items, and does the same without a program of your own.
 
 pub use crate::call::pending::{PendingCall, PendingCallError, PendingCalls, Resolution};
 pub use crate::call::state::{Advice, CallState};

@@ -1,0 +1,156 @@
+//! The examples of docs/how-to/consumer.md and of the crate's README.
+
+mod first {
+    use oncebox::prelude::*;
+    use serde::{Deserialize, Serialize};
+
+    #[derive(Serialize, Deserialize)]
+    pub struct OrderPlaced {
+        pub order_id: String,
+        pub sku: String,
+        pub quantity: u32,
+    }
+    oncebox::event!(OrderPlaced = "OrderPlaced", aggregate "Order", id order_id);
+
+    async fn count(order: Message<OrderPlaced>, stock: Table) -> Result<Effects, HandlerError> {
+        Ok(Effects::new().apply(stock.item(&order.sku).add("sold", order.quantity)))
+    }
+
+    pub fn sales(env: &Env) -> impl Function {
+        env.consumer("sales", env.table("STOCK_TABLE", ["sku"])).on(count)
+    }
+
+    fn main() {
+        oncebox::run(sales)
+    }
+
+    #[derive(Serialize, Deserialize)]
+    pub struct OrderPlacedV2 {
+        pub order_id: String,
+        pub quantities: std::collections::BTreeMap<String, u32>,
+    }
+    oncebox::event!(OrderPlacedV2 = "OrderPlaced", aggregate "Order", id order_id, version 2);
+
+    async fn count_v2(order: Message<OrderPlacedV2>, stock: Table) -> Result<Effects, HandlerError> {
+        let writes = order.quantities.iter().map(|(sku, quantity)| stock.item(sku).add("sold", quantity));
+        Ok(writes.fold(Effects::new(), Effects::apply))
+    }
+
+    pub fn sales_of_both_versions(env: &Env) -> impl Function {
+        env.consumer("sales", env.table("STOCK_TABLE", ["sku"])).on(count).on(count_v2)
+    }
+}
+
+mod reading {
+    use oncebox::prelude::*;
+    use serde::{Deserialize, Serialize};
+
+    use super::first::OrderPlaced;
+
+    #[derive(Serialize, Deserialize)]
+    pub struct SoldOut {
+        order_id: String,
+    }
+    oncebox::event!(SoldOut = "SoldOut", aggregate "Order", id order_id);
+
+    #[derive(Deserialize)]
+    struct Article {
+        available: u32,
+    }
+
+    async fn reserve(order: Message<OrderPlaced>, reads: Reads, stock: Table) -> Result<Effects, HandlerError> {
+        let Some(Article { available }) = reads.get_item(&stock, &order.sku).await? else {
+            return Err(HandlerError::permanent("the article does not exist"));
+        };
+        if available < order.quantity {
+            return Ok(Effects::new().emit(SoldOut { order_id: order.order_id.clone() }));
+        }
+        let take = stock.item(&order.sku).subtract("available", order.quantity).leaving_at_least(0);
+        Ok(Effects::new().apply(take))
+    }
+
+    pub fn inventory(env: &Env) -> impl Function {
+        env.consumer("inventory", env.table("STOCK_TABLE", ["sku"]))
+            .outbox(env.outbox())
+            .on(reserve)
+    }
+}
+
+mod state {
+    use std::sync::Arc;
+
+    use oncebox::prelude::*;
+
+    use super::first::OrderPlaced;
+
+    async fn load_prices(_: &aws_sdk_dynamodb::Client) -> Result<Vec<u64>, Error> {
+        Ok(Vec::new())
+    }
+
+    async fn invoice(_: Message<OrderPlaced>, _: Arc<App>) -> Result<Effects, HandlerError> {
+        Ok(Effects::new())
+    }
+
+    struct App {
+        invoices: Table,
+        due_days: u32,
+        prices: Vec<u64>,
+    }
+
+    pub async fn billing(env: &Env) -> Result<impl Function, Error> {
+        let client = aws_sdk_dynamodb::Client::new(env.aws());
+        let app = App {
+            invoices: env.table("INVOICES_TABLE", ["order_id"]),
+            due_days: env.setting_or("DUE_DAYS", 30),
+            prices: load_prices(&client).await?,
+        };
+        Ok(env.consumer("billing", Arc::new(app)).on(invoice))
+    }
+}
+
+mod tests {
+    use oncebox::quarantine::Reason;
+    use oncebox_testing::Given;
+    use serde_json::json;
+
+    use super::first::{OrderPlaced, OrderPlacedV2, sales_of_both_versions};
+    use super::reading::{SoldOut, inventory};
+
+    fn order(sku: &str, quantity: u32) -> OrderPlaced {
+        OrderPlaced { order_id: "o-1".into(), sku: sku.into(), quantity }
+    }
+
+    #[test]
+    fn both_versions_of_an_event_are_counted_once() {
+        Given::new()
+            .table("stock", ["sku"])
+            .function(sales_of_both_versions)
+            .when(&order("tea", 2))
+            .redelivered()
+            .when(&OrderPlacedV2 { order_id: "o-2".into(), quantities: [("tea".into(), 3)].into() })
+            .then_has("stock", "tea", json!({ "sold": 5 }));
+    }
+
+    #[test]
+    fn a_handler_that_reads_reserves_emits_or_fails() {
+        Given::new()
+            .table("stock", ["sku"])
+            .put("stock", json!({ "sku": "tea", "available": 3 }))
+            .function(inventory)
+            .when(&order("tea", 2))
+            .then_has("stock", "tea", json!({ "available": 1 }))
+            .when(&order("tea", 2))
+            .then_emitted(|_: &SoldOut, _| {})
+            .when(&order("milk", 1))
+            .then_quarantined(Reason::Permanent, "does not exist");
+    }
+
+    #[test]
+    fn an_async_setup_runs_in_the_kit() {
+        Given::new()
+            .table("invoices", ["order_id"])
+            .function(super::state::billing)
+            .when(&order("tea", 1))
+            .then_applied();
+    }
+}
