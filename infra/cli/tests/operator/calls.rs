@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use oncebox::call::{CallError, ClientCall, OnUnknown};
-use oncebox::consumer::{Consumer, HandlerError};
+use oncebox::consumer::{Builder, Consumer, HandlerError};
+use oncebox::decode;
 use oncebox::dynamodb::{Database, DynamoStore};
 use oncebox::effect::Effects;
-use oncebox::event::Message;
+use oncebox::event::{Envelope, Message};
 use oncebox::time::Deadline;
 use oncebox_testing::{SqsBatch, item, text};
 use oncebox_tests::{Paid, Stack};
@@ -23,18 +24,21 @@ async fn send_mail(_: Message<Paid>) -> Result<ClientCall, HandlerError> {
     }))
 }
 
-/// Returns the verdict of a consumer in this process, which has the name and the tables of the function `notification`.
 async fn deliver(stack: &Stack, source: &str, id: &str) -> &'static str {
+    let event = json!({"specversion": "1.0", "id": id, "source": source, "type": "Paid", "data": {"account": "a"}});
+    deliver_body(stack, &event.to_string(), |consumer| consumer).await
+}
+
+/// Returns the verdict of a consumer in this process, which has the name and the tables of the function `notification`.
+async fn deliver_body(stack: &Stack, body: &str, configure: fn(Builder) -> Builder) -> &'static str {
     let database = Database::new(DynamoStore::new(stack.dynamo.clone()));
     let table = |name| stack.name(["tables", name]);
     let consumer =
         Consumer::new("notification", database.clone()).inbox(table("inbox")).quarantine(table("quarantine"));
-    let consumer = consumer.pending_calls(table("pending-calls")).on(send_mail).build().unwrap();
-    let event =
-        json!({"specversion": "1.0", "id": id, "source": source, "type": "Paid", "data": {"account": "a"}}).to_string();
+    let consumer = configure(consumer).pending_calls(table("pending-calls")).on(send_mail).build().unwrap();
     let queue = stack.name(["queues", "notification"]);
     let batch = SqsBatch::standard(queue.rsplit('/').next().unwrap())
-        .record("m-1", event.as_str())
+        .record("m-1", body)
         .to_json()
         .replace("eu-central-1", "us-east-1");
     let deadline = Deadline::after(database.now(), Duration::from_secs(300));
@@ -87,4 +91,20 @@ pub(crate) async fn a_call_is_kept_until_its_last_message_is_discarded(stack: &S
     assert_eq!(deliver(stack, "order-api", "copied").await, "permanent");
     assert!(tool.json(&["trace", "order-api#copied"]).1["next"].to_string().contains("remove it too"));
     assert_eq!(tool.json(&["quarantine", "discard", "copied", "--yes"]).1["done"], 1);
+}
+
+pub(crate) async fn an_event_that_an_edit_removes_is_not_called_for_a_copy(stack: &Stack, tool: &Tool<'_>) {
+    let with_lists = |consumer: Builder| {
+        consumer.decode(decode::with(|message| {
+            let event = |id| Envelope::new("order-api", id, "Paid", &json!({"account": "a"}));
+            Ok(message.body().split(',').map(event).collect::<Result<Vec<_>, _>>()?)
+        }))
+    };
+    assert_eq!(deliver_body(stack, "first,second", with_lists).await, "unknown");
+    let file = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("message-without-its-first-event");
+    std::fs::write(&file, "second").unwrap();
+    assert_eq!(tool.json(&["quarantine", "edit", "first", "--file", file.to_str().unwrap(), "--yes"]).1["done"], 1);
+    assert_eq!(tool.json(&["quarantine", "redrive", "first", "--yes"]).1["done"], 1);
+    assert_eq!(deliver_body(stack, "first", with_lists).await, "permanent");
+    assert_eq!(deliver_body(stack, "second", with_lists).await, "unknown");
 }
