@@ -189,6 +189,21 @@ async fn ten_times_the_events_take_about_ten_times_the_requests() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn every_message_of_a_batch_advances_beside_a_long_one() {
+    for is_fifo in [false, true] {
+        let webhook = Webhook::new(is_fifo, &[]);
+        let mut batch = if is_fifo { SqsBatch::fifo("q") } else { SqsBatch::standard("q") };
+        for (name, events, receive_count) in [("a", 1_000, 1), ("b", 1_000, 2), ("c", 1_000, 3), ("d", 1, 4)] {
+            let body = format!("{name}{}", ids(events).replace(' ', &format!(" {name}")));
+            batch = batch.record(name, &body).group(name).receive_count(receive_count);
+        }
+        let deadline = Deadline::after(webhook.database.now(), TIMEOUT);
+        let results = webhook.consumer.process(&batch.to_json(), deadline).await.unwrap();
+        assert!(results.iter().all(|result| verdicts(result).contains(&"applied")), "FIFO {is_fifo}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_message_with_too_many_events_is_refused_at_once() {
     let webhook = Webhook::new(false, &[]);
     let result = webhook.deliver(&ids(50_001), 1).await;

@@ -2,7 +2,7 @@
 
 use aws_sdk_dynamodb::types::{Delete, Put};
 use oncebox::consumer::{HandlerError, Verdict};
-use oncebox::dynamodb::{CancelCode, Item};
+use oncebox::dynamodb::{CancelCode, Database, Item};
 use oncebox::effect::{Effects, Insert, Upsert};
 use oncebox::event::Message;
 use oncebox::inbox::{IdempotentRequest, InboxTable};
@@ -76,7 +76,8 @@ async fn a_new_inbox_remembers_its_events_without_the_old_one() {
 
 async fn post(system: &System, inbox: &InboxTable, key: &str, body: &str) -> Result<(), CommitError> {
     let request = IdempotentRequest::new("order-api", "iam:a", &key.parse().unwrap(), body).response("order 2");
-    let outbox = Outbox::new(database(WriteOnly(system.store.clone())), "outbox", "/shop").inbox_in(inbox.clone());
+    let database = Database::new(WriteOnly(system.store.clone()));
+    let outbox = Outbox::new(database, "outbox", "/shop").inbox_in(inbox.clone());
     outbox.commit(Transaction::new().idempotent(request).emit(Paid { account: "a".to_owned() })).await.map(drop)
 }
 

@@ -208,7 +208,7 @@ impl System {
         let (calls, entry) = (self.calls(), self.entry().await);
         let call = calls.find(&entry.message).await.unwrap();
         calls.discard(&call, &self.quarantine(), &entry, self.deadline()).await.unwrap();
-        assert_eq!(self.memory.items("quarantine"), []);
+        assert_eq!(self.quarantine().find("payment", "/test#42").await.unwrap(), []);
     }
 }
 

@@ -90,6 +90,7 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
             turns: Turns::default(),
             emitted: Mutex::default(),
             unhandled: 0.into(),
+            later_rounds: 0.into(),
         };
         let queue = SourceQueue::new(self.queue.as_deref(), records, &committer.database, deadline);
         let last_batch = || self.inner.last_batch.lock().unwrap_or_else(PoisonError::into_inner);

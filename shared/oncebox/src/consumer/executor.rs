@@ -1,5 +1,7 @@
 //! Runs the records of a batch as `schedule` decides, and tells the queue when to deliver the rest again.
 
+use std::sync::atomic::Ordering;
+
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::apply::Processor;
@@ -40,12 +42,22 @@ impl<S: Clone + Send + Sync + 'static> Executor<'_, S> {
             let behind = if overdue.is_empty() { &[][..] } else { new.as_slice() };
             self.delay(&[overdue.as_slice(), behind, &redelivered, &alone].concat(), Retry::without_failure).await;
         }
+        let together = [&new, &redelivered].into_iter().filter(|groups| !groups.is_empty());
+        let mut later_rounds = overdue.len() + together.clone().count() + alone.len();
+        let mut start_round = || {
+            later_rounds -= 1;
+            self.invocation.later_rounds.store(later_rounds, Ordering::Relaxed);
+        };
         for group in overdue {
+            start_round();
             self.run_alone(group, &mut progress).await;
         }
-        self.run_together(&new, &mut progress).await;
-        self.run_together(&redelivered, &mut progress).await;
+        for groups in together {
+            start_round();
+            self.run_together(groups, &mut progress).await;
+        }
         for group in alone {
+            start_round();
             self.run_alone(group, &mut progress).await;
         }
         for waiting in second_runs(groups, &progress.results) {
@@ -69,9 +81,7 @@ impl<S: Clone + Send + Sync + 'static> Executor<'_, S> {
     }
 
     async fn run_together(&self, groups: &[&OrderedGroup<'_>], progress: &mut Progress) {
-        if !groups.is_empty() {
-            self.delete_finished(progress).await;
-        }
+        self.delete_finished(progress).await;
         let mut waiting = groups.iter();
         let mut running = FuturesUnordered::new();
         loop {

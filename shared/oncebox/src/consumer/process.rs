@@ -40,6 +40,8 @@ pub(super) struct Invocation {
     pub(super) emitted: Mutex<Vec<Row>>,
     /// How many events without a handler were logged.
     pub(super) unhandled: AtomicUsize,
+    /// How many rounds of the batch wait for the one that is running.
+    pub(super) later_rounds: AtomicUsize,
 }
 
 impl<S: Clone + Send + Sync + 'static> Processor<S> {

@@ -3,10 +3,11 @@
 //! Each event has its own commit and verdict, but SQS knows only the message. It therefore has one fate at a time:
 //!
 //! * It stays in the queue while an event is open. A delivery that runs out of time stores its [`Progress`], and the next
-//!   one continues there.
+//!   one continues there. If other messages of the batch wait for their round, it leaves them their share of the time.
 //! * Once no event is open, it is acknowledged. If the consumer has given up on an event, the message first moves to
 //!   quarantine, under the first such event. The same transaction closes it, so no further delivery runs its events.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::apply::Processor;
@@ -16,6 +17,7 @@ use super::progress::{Progress, State};
 use super::result::RecordResult;
 use crate::engine::Verdict;
 use crate::quarantine::{Reason, SEVERAL_EVENTS, StoredProgress};
+use crate::time::Deadline;
 
 /// A delivery that took less stores no progress, because the next one soon passes the finished events as duplicates.
 const WORTH_SAVING: Duration = Duration::from_secs(1);
@@ -25,6 +27,8 @@ struct Run<'a, S> {
     processor: &'a Processor<S>,
     entry: &'a Entry<'a>,
     invocation: &'a Invocation,
+    /// When the share of this message ends. Its first event starts in any case.
+    end: Deadline,
     progress: Progress,
     /// The events that have run, with their positions.
     results: Vec<(usize, RecordResult)>,
@@ -41,10 +45,13 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
         invocation: &Invocation,
     ) -> RecordResult {
         let (start, progress) = (tokio::time::Instant::now(), Progress::new(&entry.events, stored.as_ref()));
+        let now = self.committer.database.now();
+        let rounds = u32::try_from(invocation.later_rounds.load(Ordering::Relaxed) + 1).unwrap_or(u32::MAX);
         let mut run = Run {
             processor: self,
             entry,
             invocation,
+            end: Deadline::after(now, invocation.deadline.remaining(now) / rounds),
             progress,
             results: Vec::new(),
             has_advanced: false,
@@ -92,7 +99,11 @@ impl<S: Clone + Send + Sync + 'static> Run<'_, S> {
     async fn event(&mut self, position: usize) -> bool {
         let Self { processor, entry, invocation, .. } = *self;
         let Some(event) = entry.events.get(position) else { return false };
-        let result = processor.process_event(entry, event, invocation).await;
+        let result = if self.results.is_empty() || !self.end.remaining(processor.committer.database.now()).is_zero() {
+            processor.process_event(entry, event, invocation).await
+        } else {
+            RecordResult::new(Verdict::NotStarted)
+        };
         if result.verdict == Verdict::NotStarted {
             self.is_out_of_time = true;
             self.continue_at(position);

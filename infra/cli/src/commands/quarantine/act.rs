@@ -177,7 +177,8 @@ impl Selected {
     }
 
     fn cases(&self) -> Result<impl Iterator<Item = Result<Case, Failure>>, Failure> {
-        let lists: Vec<_> = self.lists.iter().map(|list| in_queue_order(list)).collect::<Result<_, _>>()?;
+        let lists: Vec<_> =
+            self.lists.iter().map(|list| in_queue_order(|| saved_list::read_list(list))).collect::<Result<_, _>>()?;
         let is_selected = |case: &Result<Case, Failure>| match (case, &self.consumer) {
             (Ok(case), Some(consumer)) => case.owner == *consumer,
             _ => true,
@@ -188,11 +189,13 @@ impl Selected {
 
 /// Reads a saved list, with its FIFO messages last and in the order in which they left their queues. The list is ordered by
 /// the last failure, which an edit or a failed copy changes.
-fn in_queue_order(list: &str) -> Result<impl Iterator<Item = Result<Case, Failure>> + use<>, Failure> {
+fn in_queue_order<I: Iterator<Item = Result<Case, Failure>>>(
+    read: impl Fn() -> Result<I, Failure>,
+) -> Result<impl Iterator<Item = Result<Case, Failure>>, Failure> {
     let is_fifo = |case: &Result<Case, Failure>| case.as_ref().is_ok_and(|case| case.is_fifo);
-    let mut fifo: Vec<Case> = saved_list::read_list(list)?.filter(is_fifo).collect::<Result<_, _>>()?;
+    let mut fifo: Vec<Case> = read()?.filter(is_fifo).collect::<Result<_, _>>()?;
     fifo.sort_by_key(|case| case.first_failed_at);
-    Ok(saved_list::read_list(list)?.filter(move |case| !is_fifo(case)).chain(fifo.into_iter().map(Ok)))
+    Ok(read()?.filter(move |case| !is_fifo(case)).chain(fifo.into_iter().map(Ok)))
 }
 
 /// Message groups of which a message stays in quarantine, so that later ones must not be sent before it. `None` stands for
@@ -300,5 +303,24 @@ impl Verb {
             Self::Redrive | Self::Reroute => "redrive",
             Self::Discard => "discard",
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_edited_message_of_a_fifo_queue_keeps_its_place() {
+        let case = |(id, first, last, is_fifo)| {
+            let case = json!({"table": "", "pk": "", "sk": "", "id": id, "owner": "", "reason": "",
+                "first_failed_at": first, "last_failed_at": last, "is_fifo": is_fifo});
+            Ok(serde_json::from_value(case).unwrap())
+        };
+        let list = [("second", 2, 2, true), ("standard", 3, 3, false), ("edited", 1, 4, true)];
+        let sent = in_queue_order(|| Ok(list.into_iter().map(case))).unwrap().map(|case| case.unwrap().id);
+        assert_eq!(Vec::from_iter(sent), ["standard", "edited", "second"]);
     }
 }
