@@ -157,6 +157,21 @@ fn a_late_payment_needs_a_person() {
 }
 
 #[test]
+fn a_payment_for_something_unknown_needs_a_person() {
+    let reservation = json!({
+        "reservation_id": "r-1", "concert_id": "c-9", "status": "held",
+        "customer": order(2)["customer"], "seats": order(2)["seats"],
+    });
+    for (reference, error) in [("r-1", "the concert"), ("r-9", "the reservation")] {
+        tables(2)
+            .put("reservations", &reservation)
+            .function(payments)
+            .when(webhook(reference))
+            .then_quarantined(Reason::Permanent, &format!("{error} does not exist"));
+    }
+}
+
+#[test]
 fn an_unpaid_reservation_expires() {
     with_reservation(0, "held")
         .function(expiry)

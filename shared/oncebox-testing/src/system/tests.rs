@@ -7,6 +7,7 @@ use std::time::Duration;
 use oncebox::consumer::{Config, Consumer};
 use oncebox::decode;
 use oncebox::http::Transport;
+use oncebox::inbox::IdempotentRequest;
 use oncebox::prelude::*;
 use oncebox::quarantine::Reason;
 use serde::{Deserialize, Serialize};
@@ -348,4 +349,47 @@ fn single_functions_get_the_same_env() {
 #[should_panic(expected = r#"expected count to be Some(N("2")) in orders, but it is Some(N("1"))"#)]
 fn another_value_of_an_attribute_fails_the_test() {
     given().function(counter).when(&placed("o-1")).then_has("orders", ["all"], json!({ "id": "all", "count": 2 }));
+}
+
+#[test]
+fn a_producer_with_its_own_wiring_has_routes_and_an_inbox() {
+    given().system().function(counter, ["Placed"]).crash_at_every_request().run(|run| {
+        let mut settings = run.kit().settings();
+        let config = oncebox::outbox::Config::read(&mut settings);
+        assert_eq!(settings.finish(config).unwrap().routes.destinations("Order", "Placed").len(), 1);
+        let result = run.call(async |kit| {
+            let once = IdempotentRequest::new("api", "ada", &"k-1".parse().unwrap(), "{}");
+            kit.outbox().commit(Transaction::new().emit(placed("o-1")).idempotent(once)).await
+        });
+        assert!(matches!(result, Ok(_) | Err(CommitError::AlreadyCommitted { .. })), "{result:?}");
+        run.settle();
+        assert_eq!(run.item("orders", "all")["count"], 1);
+    });
+}
+
+#[test]
+fn events_that_are_published_directly_arrive_too() {
+    let system = given().setting("PUBLISH_DIRECTLY", "on").system().function(counter, ["Placed"]);
+    system.crash_at_every_request().run(|run| {
+        run.post(api, "k-1", placed("o-1"));
+        run.settle();
+        assert_eq!(run.item("orders", "all")["count"], 1);
+    });
+}
+
+#[test]
+fn each_provider_gets_the_requests_to_its_url() {
+    fn sdk(env: &Env) -> impl Function {
+        let list = async |_: Message<Placed>, client: aws_sdk_dynamodb::Client| -> Handled {
+            client.list_tables().send().await?;
+            Ok(Effects::new())
+        };
+        env.consumer("sdk", aws_sdk_dynamodb::Client::new(env.aws())).on(list)
+    }
+    let given = given().setting("MAIL_URL", "https://api.test/mail").setting("SHOP_URL", "https://api.test");
+    given.system().function(mail, ["Placed"]).function(sdk, ["Placed"]).seeds([0]).run(|run| {
+        run.publish(&placed("o-1"));
+        run.settle();
+        assert_eq!(["MAIL", "SHOP", "AWS"].map(|name| run.provider(name).requests().len()), [1, 0, 2]);
+    });
 }
