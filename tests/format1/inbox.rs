@@ -7,7 +7,7 @@ use oncebox::effect::{Effects, Insert, Upsert};
 use oncebox::event::Message;
 use oncebox::inbox::{IdempotentRequest, InboxTable};
 use oncebox::outbox::{CommitError, Outbox, Transaction};
-use oncebox_testing::{Fault, Operation, SqsBatch, database, item, number, text};
+use oncebox_testing::{Fault, Operation, SqsBatch, item, number, text};
 use oncebox_tests::{Paid, WriteOnly};
 
 use crate::system::{System, message, with_other_data};
