@@ -16,6 +16,8 @@ class Stored(unittest.TestCase):
             commits = RELEASES[RELEASES.index(program.stem.removeprefix("since_")) :]
             jobs += [(program, version) for version in (*commits, "today")]
             comparisons += [f"compare!({program.stem}_with_{commit}, {program.stem}_with_today);\n" for commit in commits]
+        rollbacks = "".join(f"roll_back!(since_f67e256_with_{commit});" for commit in RELEASES)
+        comparisons.append(f"mod a_call_that_today_discarded_is_not_made_again {{ {rollbacks} }}\n")
 
         def build(job):
             program, version = job

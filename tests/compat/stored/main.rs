@@ -28,6 +28,16 @@ macro_rules! compare {
     };
 }
 
+/// Only in this direction, because the releases delete a call when its message is discarded.
+macro_rules! roll_back {
+    ($released:ident) => {
+        #[tokio::test(start_paused = true)]
+        async fn $released() {
+            ::$released::open_discarded_call(since_f67e256_with_today::write_discarded_call().await).await;
+        }
+    };
+}
+
 include!(env!("COMPARISONS"));
 
 /// Tools, alarms and programs in other languages read attributes that the library itself only writes.
@@ -36,20 +46,25 @@ fn assert_nothing_lost(old: Tables, new: Tables) {
     let varies = |name: &str| {
         name.ends_with("_at") || ["idempotency_key", "lease", "lease_until", "detail", "last_error"].contains(&name)
     };
-    // Earlier releases do not compare a hash of a version that they do not know.
-    let is_later_hash = |name: &str, new: &AttributeValue| {
-        name.ends_with("_hash") && new.as_s().is_ok_and(|hash| hash.starts_with("1s:"))
-    };
     let is_same = |name: &str, old: &AttributeValue, new: &AttributeValue| {
-        old == new
-            || varies(name) && std::mem::discriminant(old) == std::mem::discriminant(new)
-            || is_later_hash(name, new)
+        old == new || varies(name) && std::mem::discriminant(old) == std::mem::discriminant(new)
+    };
+    // Earlier releases do not compare a hash of a version that they do not know. The sort key in quarantine is derived from the hash, so
+    // a message that both versions quarantine has two entries.
+    let has_later_hash = |name: &str, row: &HashMap<String, AttributeValue>| {
+        let hash = if name == "sk" { "decoded_hash" } else { name };
+        let text = row.get(hash).and_then(|value| value.as_s().ok());
+        hash.ends_with("_hash") && text.is_some_and(|text| text.starts_with("1s:") || text.starts_with("1es:"))
     };
     for (table, rows) in &old {
         assert!(!rows.is_empty(), "{table}");
         for row in rows {
             let differences = new[table].iter().map(|other| {
-                let differs = |name: &&String| !other.get(*name).is_some_and(|value| is_same(name, &row[*name], value));
+                let differs = |name: &&String| {
+                    !other
+                        .get(*name)
+                        .is_some_and(|value| is_same(name, &row[*name], value) || has_later_hash(name, other))
+                };
                 row.keys().filter(differs).collect::<Vec<_>>()
             });
             let closest = differences.min_by_key(Vec::len).unwrap();

@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 pub type Tables = BTreeMap<&'static str, Vec<Item>>;
 
 const TIME: &str = "2027-01-15T07:59:00Z";
+const SEVERAL: &str = "first,second";
 const HOUR: Duration = Duration::from_secs(3600);
 
 pub async fn write() -> Tables {
@@ -30,6 +31,7 @@ pub async fn write() -> Tables {
     let rejects = async |_: Message<Value>| Err::<Effects, _>(HandlerError::permanent("no"));
     let rejects = system.consumer("rejects").decode(webhooks()).on_type("Paid", rejects).build().unwrap();
     assert_eq!(system.deliver(&rejects, &webhook(250)).await, "permanent");
+    assert_eq!(system.deliver(&system.reads_several(false), SEVERAL).await, "permanent");
     let [keyed, unknown] = system.callers(false);
     assert_eq!(system.deliver(&keyed, &webhook(250)).await, "transient");
     assert_eq!(system.deliver(&unknown, &webhook(250)).await, "unknown");
@@ -44,6 +46,11 @@ pub async fn open(tables: Tables) {
     tokio::time::advance(3 * HOUR).await;
     system.open_quarantine().await;
     system.open_calls().await;
+    assert_eq!(system.deliver(&system.reads_several(true), SEVERAL).await, "applied");
+    assert_eq!(
+        system.memory.items("inbox").iter().filter(|row| row["pk"].as_s().unwrap().starts_with("several#")).count(),
+        2
+    );
     for (consumer, body) in system.writers() {
         assert_eq!(system.deliver(&consumer, &body).await, "duplicate", "{consumer:?}");
         assert_ne!(system.deliver(&consumer, &body.replace("250", "999")).await, "applied", "{consumer:?}");
@@ -121,6 +128,18 @@ impl System {
         writers.into_iter().map(|(builder, body)| (builder.build().unwrap(), body)).collect()
     }
 
+    /// Returns a consumer of messages with several events, which rejects the second one until it is repaired.
+    fn reads_several(&self, is_repaired: bool) -> Consumer {
+        let ids = decode::with(|message| {
+            let events = message.body().split(',').map(|id| Envelope::new("/tills", id, "Paid", &json!({})));
+            Ok(events.collect::<Result<Vec<_>, _>>()?)
+        });
+        let handler = move |paid: Message<Value>| async move {
+            (is_repaired || paid.id() == "first").then(Effects::new).ok_or(HandlerError::permanent("no"))
+        };
+        self.consumer("several").decode(ids).on_type("Paid", handler).build().unwrap()
+    }
+
     fn callers(&self, is_answered: bool) -> [Consumer; 2] {
         ["keyed", "unknown"].map(|name| {
             let received = self.received.clone();
@@ -155,13 +174,17 @@ impl System {
         let mut owners = Vec::new();
         for summary in quarantine.summaries(None, None).await.unwrap().entries {
             let message = quarantine.load(&summary.key).await.unwrap().unwrap().message;
-            assert_eq!((&message.body, message.event_key.as_deref()), (&webhook(250), Some("/bank#payment-1")));
+            let (body, key) = match &*message.owner {
+                "several" => (SEVERAL.to_owned(), "/tills#second"),
+                _ => (webhook(250), "/bank#payment-1"),
+            };
+            assert_eq!((message.body, message.event_key.as_deref()), (body, Some(key)));
             assert!(message.decoded_hash.is_some());
             assert!(message.attributes.contains_key("tenant"));
             owners.push(message.owner);
         }
         owners.sort();
-        assert_eq!(owners, ["rejects", "unknown"]);
+        assert_eq!(owners, ["rejects", "several", "unknown"]);
     }
 
     async fn deliver(&self, consumer: &Consumer, body: &str) -> &'static str {

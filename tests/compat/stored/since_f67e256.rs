@@ -63,11 +63,7 @@ pub async fn write() -> Tables {
 }
 
 pub async fn open(tables: Tables) {
-    let system = System::new();
-    for (table, rows) in &tables {
-        rows.iter().for_each(|row| system.memory.put_item(table, row.clone()));
-    }
-    tokio::time::advance(3 * HOUR).await;
+    let system = System::with(&tables).await;
     system.open_quarantine().await;
     system.open_outbox().await;
     system.open_calls().await;
@@ -78,6 +74,33 @@ pub async fn open(tables: Tables) {
         assert_ne!(system.deliver(&consumer, &event(999)).await, "applied", "{consumer:?}");
     }
     assert_eq!(system.memory.items("items"), tables["items"]);
+}
+
+/// Leaves a call whose result is unknown, and whose message an operator has discarded.
+pub async fn write_discarded_call() -> Tables {
+    let system = System::new();
+    system.transport.on_send(ProviderResult::ResponseLost);
+    let [_, unknown, _] = system.callers(true);
+    assert_eq!(system.deliver(&unknown, &event(250)).await, "unknown");
+    let quarantine = Quarantine::new(system.database.clone(), "quarantine");
+    let summaries = quarantine.summaries(None, None).await.unwrap().entries;
+    let entry = quarantine.load(&summaries[0].key).await.unwrap().unwrap();
+    tokio::time::advance(HOUR).await;
+    let calls = PendingCalls::new(system.database.clone(), "pending-calls");
+    let call = calls.find(&entry.message).await.unwrap();
+    calls.discard(&call, &quarantine, &entry, system.deadline()).await.unwrap();
+    ["quarantine", "pending-calls"].map(|table| (table, system.memory.items(table))).into()
+}
+
+/// A copy of the discarded message makes no call, and waits in quarantine.
+pub async fn open_discarded_call(tables: Tables) {
+    let system = System::with(&tables).await;
+    system.transport.on_send(Response::new(200, ""));
+    let [_, unknown, _] = system.callers(true);
+    let verdict = system.deliver(&unknown, &event(250)).await;
+    assert!(system.transport.requests().is_empty(), "{verdict}");
+    let quarantine = Quarantine::new(system.database.clone(), "quarantine");
+    assert_eq!(quarantine.summaries(None, None).await.unwrap().entries.len(), 1, "{verdict}");
 }
 
 fn event(cents: u32) -> String {
@@ -119,6 +142,16 @@ impl System {
             memory.put_item("items", item([("pk", text(account))]));
         }
         Self { database: database(memory.clone()), memory, publisher: Arc::default(), transport: Arc::default() }
+    }
+
+    /// Returns a system that finds these rows, hours after they were written.
+    async fn with(tables: &Tables) -> Self {
+        let system = Self::new();
+        for (table, rows) in tables {
+            rows.iter().for_each(|row| system.memory.put_item(table, row.clone()));
+        }
+        tokio::time::advance(3 * HOUR).await;
+        system
     }
 
     fn deadline(&self) -> Deadline {
