@@ -61,6 +61,7 @@ test-scripts:
 	cd infra/check && ../../.local/sam/bin/python -m unittest
 	cd infra/dev && ../../.local/emulator/bin/python -m unittest
 	cd infra/local && ../../.local/emulator/bin/python -m tests.permissions_test
+	cd infra/local && ../../.local/emulator/bin/python -m tests.tickets_test
 
 lint: lint-scripts lint-rust ## check the format, and run clippy and the other linters
 
