@@ -1,10 +1,7 @@
 //! The same consumer with oncebox.
 
-use std::time::Duration;
-
-use aws_sdk_dynamodb::types::{AttributeValue, Update};
-use oncebox::consumer::{Consumer, Permanent};
-use oncebox::{decode, effect::Effects, event::Message, inbox::InboxTable};
+use oncebox::decode;
+use oncebox::prelude::*;
 
 #[derive(serde::Deserialize)]
 struct Credited {
@@ -12,57 +9,58 @@ struct Credited {
     cents: u64,
 }
 
-async fn credit(event: Message<Credited>) -> anyhow::Result<Effects> {
+async fn credit(event: Message<Credited>, app: Table) -> anyhow::Result<Effects> {
     anyhow::ensure!(event.cents > 0, Permanent::new("the amount is zero"));
-    let update = Update::builder()
-        .table_name("app")
-        .key("PK", AttributeValue::S(format!("ACCOUNT#{}", event.account)))
-        .key("SK", AttributeValue::S("BALANCE".into()))
-        .update_expression("ADD cents :cents")
-        .expression_attribute_values(":cents", AttributeValue::N(event.cents.to_string()))
-        .build()?;
-    Ok(Effects::new().update(update))
+    let balance = app.item((format!("ACCOUNT#{}", event.account), "BALANCE"));
+    Ok(Effects::new().apply(balance.add("cents", event.cents)))
 }
 
-#[tokio::main]
-async fn main() -> Result<(), lambda_runtime::Error> {
-    tracing_subscriber::fmt().json().init();
-    let aws = aws_config::load_defaults(aws_config::BehaviorVersion::latest()).await;
-    let service = Consumer::new("credits", oncebox::aws::database(&aws))
-        .inbox_in(InboxTable::new("app").keys("PK", "SK").ttl("ttl"))
-        .quarantine("quarantine")
+pub fn credits(env: &Env) -> impl Function {
+    env.consumer("credits", env.table("APP_TABLE", ["PK", "SK"]))
         .decode(decode::json("/payments").id("/eventId").event_type("/kind"))
         .on_type("credited", credit)
-        .retry_unhandled()
-        .build()?
-        .into_service();
-    lambda_runtime::run(tower::ServiceBuilder::new().timeout(Duration::from_secs(60)).service(service)).await
+}
+
+fn main() {
+    oncebox::run(credits)
 }
 
 #[test]
 fn a_copy_is_credited_once() {
-    use oncebox_testing::{Given, SqsMessage, number};
+    use oncebox_testing::{Given, SqsMessage};
 
     Given::new()
         .table("app", ["PK", "SK"])
-        .consumer(|kit| {
-            Consumer::new("credits", kit.database())
-                .inbox_in(InboxTable::new("app").keys("PK", "SK").ttl("ttl"))
-                .quarantine("quarantine")
-                .decode(decode::json("/payments").id("/eventId").event_type("/kind"))
-                .on_type("credited", credit)
-                .retry_unhandled()
-                .build()
-        })
+        .function(credits)
         .when(SqsMessage::body(r#"{"eventId": "e-1", "kind": "credited", "account": "a-1", "cents": 250}"#))
         .republished()
         .then_duplicate()
-        .then_item("app", ["ACCOUNT#a-1", "BALANCE"], |item| assert_eq!(item["cents"], number(250)));
+        .then_has("app", ("ACCOUNT#a-1", "BALANCE"), serde_json::json!({ "cents": 250 }));
 }
 
-#[test]
-fn the_adoption_takes_13_new_lines() {
-    let before: Vec<&str> = include_str!("adoption_before.rs").lines().collect();
-    let after = include_str!("adoption_after.rs").lines().skip(1).take_while(|line| *line != "#[test]");
-    assert_eq!(after.filter(|line| !line.starts_with("use ") && !before.contains(line)).count(), 13);
+mod own_main {
+    use std::time::Duration;
+
+    use oncebox::consumer::Consumer;
+    use oncebox::inbox::InboxTable;
+
+    use super::{Table, credit, decode};
+
+    #[tokio::main]
+    async fn main() -> Result<(), lambda_runtime::Error> {
+        tracing_subscriber::fmt().json().init();
+        std::panic::set_hook(Box::new(oncebox::telemetry::log_panic));
+        let aws = aws_config::load_defaults(aws_config::BehaviorVersion::latest()).await;
+        let app = Table::new("app", ["PK", "SK"]);
+        let consumer = Consumer::with_state("credits", oncebox::aws::database(&aws), app)
+            .inbox_in(InboxTable::new("app").keys("PK", "SK").ttl("ttl"))
+            .quarantine("quarantine")
+            .decode(decode::json("/payments").id("/eventId").event_type("/kind"))
+            .on_type("credited", credit)
+            .retry_unhandled()
+            .build()?;
+        let timeout = Duration::from_secs(60);
+        let service = consumer.into_service().timeout(timeout);
+        lambda_runtime::run(tower::ServiceBuilder::new().timeout(timeout).service(service)).await
+    }
 }

@@ -1,19 +1,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aws_sdk_dynamodb::types::AttributeValue;
-use oncebox::call::{ClientCall, OnUnknown};
-use oncebox::consumer::{BuildError, Consumer, HandlerError};
-use oncebox::dynamodb::Database;
-use oncebox::effect::Reads;
-use oncebox::event::Message;
-use oncebox::http::{HttpCall, Request};
+use oncebox::call::ClientCall;
+use oncebox::prelude::*;
 use order_events::{PaymentCaptured, StockReserved};
 
 struct App {
     aws: aws_config::SdkConfig,
     printer_queue: String,
-    cards: Cards,
+}
+
+#[derive(serde::Deserialize)]
+struct Account {
+    wants_sms: bool,
 }
 
 struct Cards;
@@ -32,23 +31,34 @@ async fn print_invoice(event: Message<PaymentCaptured>, app: Arc<App>) -> Result
     }))
 }
 
-fn invoices(database: Database, app: Arc<App>) -> Result<Consumer<Arc<App>>, BuildError> {
-    let consumer = Consumer::with_state("invoices", database, app).inbox("inbox").quarantine("quarantine");
-    consumer.pending_calls("pending-calls").on(print_invoice).build()
+pub fn invoices(env: &Env) -> impl Function {
+    let app = App { aws: env.aws().clone(), printer_queue: env.setting("PRINTER_QUEUE") };
+    env.consumer("invoices", Arc::new(app)).on(print_invoice)
 }
 
-async fn charge(event: Message<StockReserved>, app: Arc<App>) -> Result<ClientCall, HandlerError> {
+async fn charge(event: Message<StockReserved>, cards: Arc<Cards>) -> Result<ClientCall, HandlerError> {
     let key_lifetime = Duration::from_secs(24 * 3600);
     Ok(ClientCall::idempotent("cards", key_lifetime, event.line.clone(), |line, key| async move {
-        Ok(app.cards.charge(&line, &key).await?)
+        Ok(cards.charge(&line, &key).await?)
     }))
 }
 
-async fn send_sms(event: Message<PaymentCaptured>, reads: Reads) -> Result<Option<HttpCall>, HandlerError> {
-    let account = [("account_id".to_owned(), AttributeValue::S(event.line.account_id.clone()))];
-    if reads.get("opted-out", account.into()).await?.is_some() {
+async fn send_sms(
+    event: Message<PaymentCaptured>,
+    reads: Reads,
+    accounts: Table,
+) -> Result<Option<HttpCall>, HandlerError> {
+    let account: Option<Account> = reads.get_item(&accounts, &event.line.account_id).await?;
+    if !account.is_some_and(|account| account.wants_sms) {
         return Ok(None);
     }
     let request = Request::post("/messages").json(&event.line)?;
     Ok(Some(HttpCall::not_idempotent(request, OnUnknown::Quarantine).provider("sms")))
+}
+
+pub fn messages(env: &Env) -> impl Function {
+    env.consumer("messages", env.table("ACCOUNTS_TABLE", ["account_id"]))
+        .http(env.provider("MAIL"))
+        .http(env.provider("SMS").named("sms"))
+        .on(send_sms)
 }

@@ -1,10 +1,7 @@
 mod http_calls {
     use std::time::Duration;
 
-    use oncebox::consumer::HandlerError;
-    use oncebox::effect::Effects;
-    use oncebox::event::Message;
-    use oncebox::http::{HttpCall, OnUnknown, Request, Response};
+    use oncebox::prelude::*;
     use order_events::{PaymentCaptured, StockReserved};
 
     async fn capture(event: Message<StockReserved>) -> Result<HttpCall, HandlerError> {
@@ -23,13 +20,16 @@ mod http_calls {
         let request = Request::post("/messages").json(&event.line)?;
         Ok(HttpCall::not_idempotent(request, OnUnknown::Quarantine).not_executed_status([429, 503]))
     }
+
+    pub fn mail(env: &Env) -> impl Function {
+        env.consumer("mail", ()).http(env.provider("MAIL")).on(send_mail)
+    }
 }
 
 mod idempotent_api {
-    use aws_sdk_dynamodb::types::Put;
-    use oncebox::event::Emit;
     use oncebox::inbox::{IdempotencyKey, IdempotentRequest};
-    use oncebox::outbox::{CommitError, Outbox, Transaction};
+    use oncebox::prelude::*;
+    use order_events::OrderPlaced;
 
     struct Posted {
         client: String,
@@ -43,8 +43,8 @@ mod idempotent_api {
         outbox: &Outbox,
         posted: Posted,
         response: String,
-        order: Put,
-        order_placed: Emit,
+        orders: Table,
+        order: OrderPlaced,
     ) -> (u16, String) {
         let Posted { client, key, method, path, body } = posted;
         let created = |response: &str| (201, response.to_owned());
@@ -52,7 +52,7 @@ mod idempotent_api {
         let failed = |error: &CommitError| (500, error.to_string());
         let content = format!("{method} {path}\n{body}");
         let request = IdempotentRequest::new("place-order", &client, &key, &content).response(&response);
-        let transaction = Transaction::new().put(order).emit(order_placed).idempotent(request);
+        let transaction = Transaction::new().apply(orders.insert(&order)).emit(order).idempotent(request);
         match outbox.commit(transaction).await {
             Ok(_) => created(&response),
             Err(CommitError::AlreadyCommitted { response }) => created(&response),
@@ -64,43 +64,26 @@ mod idempotent_api {
 }
 
 mod ordered_events {
-    use aws_sdk_dynamodb::types::AttributeValue;
-    use oncebox::consumer::HandlerError;
-    use oncebox::dynamodb::Item;
+    use oncebox::dynamodb::to_item;
     use oncebox::effect::Upsert;
-    use oncebox::event::Message;
+    use oncebox::prelude::*;
     use order_events::StockReserved;
+    use serde_json::json;
 
-    fn key(event: &StockReserved) -> Item {
-        Item::from([("order_id".to_owned(), AttributeValue::S(event.line.order_id.clone()))])
-    }
-
-    async fn reserved(event: Message<StockReserved>) -> Result<Upsert, HandlerError> {
+    async fn reserved(event: Message<StockReserved>, orders: Table) -> Result<Upsert, HandlerError> {
         let sequence = event.sequence().ok_or_else(|| HandlerError::permanent("the event has no sequence"))?;
-        let status = AttributeValue::S("RESERVED".into());
-        Ok(Upsert::if_newer("order_status", key(&event), sequence).set("status", status))
+        let key = to_item(&json!({ "order_id": event.line.order_id }))?;
+        Ok(Upsert::if_newer(orders.name(), key, sequence).set_all(&json!({ "status": "RESERVED" }))?)
     }
 }
 
 mod extensions {
-    use oncebox::event::Emit;
+    use oncebox::prelude::*;
     use order_events::OrderPlaced;
 
-    fn of_tenant(placed: OrderPlaced) -> Emit {
+    async fn of_tenant(placed: OrderPlaced, outbox: Outbox, orders: Table) -> Result<(), Error> {
         let event = Emit::new(&placed).attribute("tenant", "acme").extension("user", "u-17");
-        event.sequence(1)
-    }
-}
-
-mod publish_directly {
-    use std::sync::Arc;
-
-    use oncebox::dynamodb::Database;
-    use oncebox::outbox::{Outbox, Routes};
-    use oncebox::relay::Publisher;
-
-    fn outbox(database: Database, publisher: Arc<dyn Publisher>, routes: Routes) -> Outbox {
-        let outbox = Outbox::new(database, "outbox", "/shop/order-api").publish_directly(publisher, routes);
-        outbox.inbox("inbox")
+        outbox.commit(Transaction::new().apply(orders.insert(&placed)).emit(event)).await?;
+        Ok(())
     }
 }

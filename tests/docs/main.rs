@@ -1,4 +1,4 @@
-//! The Rust examples of the README files, docs/getting-started.md and docs/how-to, of which all compile and some run.
+//! The Rust examples of all Markdown pages, of which all compile and some run.
 #![allow(dead_code, unreachable_pub, reason = "the code is written as the reader's project has it")]
 
 mod adoption_after;
@@ -19,9 +19,21 @@ mod tables;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+/// Returns the files with this extension below `folder`, without hidden, generated and linked folders.
 fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
-    let files = folder.read_dir().unwrap().map(|file| file.unwrap().path());
-    files.filter(|file| file.extension().is_some_and(|found| found == extension)).collect()
+    let mut found = Vec::new();
+    for entry in folder.read_dir().unwrap().map(Result::unwrap) {
+        let (path, name) = (entry.path(), entry.file_name().into_string().unwrap());
+        if name.starts_with('.') || ["target", "node_modules", "build", "cdk.out"].contains(&name.as_str()) {
+            continue;
+        }
+        if entry.file_type().unwrap().is_dir() {
+            found.extend(files(&path, extension));
+        } else if path.extension().is_some_and(|found| found == extension) {
+            found.push(path);
+        }
+    }
+    found
 }
 
 fn indent(text: &str, levels: usize) -> String {
@@ -42,15 +54,8 @@ fn every_rust_example_is_part_of_this_test() {
     sources.extend(files(&root.join("examples/tickets/tests/manual"), "rs"));
     sources.push(tests.join("examples/readme.rs"));
     let sources: String = sources.iter().map(read).collect();
-    let mut pages = files(&root.join("docs/how-to"), "md");
-    let others = [
-        "README.md",
-        "docs/getting-started.md",
-        "docs/messages.md",
-        "shared/oncebox/README.md",
-        "shared/oncebox-testing/README.md",
-    ];
-    pages.extend(others.map(|page| root.join(page)));
+    let pages = files(&root, "md");
+    assert!(pages.iter().any(|page| page.ends_with("docs/how-to/consumer.md")));
     for page in &pages {
         for block in read(page).split("\n```rust").skip(1) {
             let (_, code) = block.split_once('\n').unwrap();

@@ -1,14 +1,25 @@
-use oncebox::consumer::Consumer;
+use oncebox::prelude::*;
 use opentelemetry::trace::TracerProvider;
-use opentelemetry_sdk::trace::SdkTracerProvider;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::prelude::*;
 
-async fn run(consumer: Consumer, provider: SdkTracerProvider) -> Result<(), lambda_runtime::Error> {
+fn main() {
+    let provider = tracer_provider();
     let logs = tracing_subscriber::fmt::layer().json();
     let traces = tracing_opentelemetry::layer().with_tracer(provider.tracer("billing"));
     tracing_subscriber::registry().with(logs).with(traces).with(LevelFilter::INFO).init();
-    std::panic::set_hook(Box::new(oncebox::telemetry::log_panic));
 
-    lambda_runtime::run(consumer.into_service().flush_with(move || provider.force_flush())).await
+    oncebox::run(|env| {
+        let consumer = env.consumer("billing", ()).on(charge).build()?;
+        let service = consumer.into_service().flush_with(move || provider.force_flush());
+        Ok::<_, Error>(env.serve(lambda_runtime::run(service)))
+    })
+}
+
+fn tracer_provider() -> opentelemetry_sdk::trace::SdkTracerProvider {
+    opentelemetry_sdk::trace::SdkTracerProvider::builder().build()
+}
+
+async fn charge(_: Message<order_events::OrderPlaced>) -> Result<Effects, HandlerError> {
+    Ok(Effects::new())
 }
