@@ -1,6 +1,7 @@
 //! A busy item or a dead connection costs the batch little.
 
 use std::future::pending;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
@@ -90,7 +91,17 @@ fn a_throttled_item_gets_four_attempts_and_then_one_for_each_further_event() {
 
 /// A store with the default of [`Store::resend_after`], like DynamoDB.
 #[derive(Debug)]
-struct Remote(ScriptedStore);
+struct Remote {
+    store: ScriptedStore,
+    /// If set, whether a transaction has begun, after which every attempt is told that it is in progress.
+    one_attempt: Option<AtomicBool>,
+}
+
+impl Remote {
+    fn new(store: ScriptedStore) -> Self {
+        Self { store, one_attempt: None }
+    }
+}
 
 impl Store for Remote {
     fn transact<'a>(
@@ -98,19 +109,23 @@ impl Store for Remote {
         actions: Vec<TransactWriteItem>,
         token: &'a str,
     ) -> BoxFuture<'a, Result<(), WriteError>> {
-        self.0.transact(actions, token)
+        if self.one_attempt.as_ref().is_some_and(|has_begun| has_begun.swap(true, Ordering::Relaxed)) {
+            let code = "TransactionInProgressException".to_owned();
+            return Box::pin(async { Err(WriteError::OutcomeUnknown { code, source: "in progress".into() }) });
+        }
+        self.store.transact(actions, token)
     }
 
     fn put(&self, put: Put) -> BoxFuture<'_, Result<(), WriteError>> {
-        self.0.put(put)
+        self.store.put(put)
     }
 
     fn update(&self, update: Update) -> BoxFuture<'_, Result<(), WriteError>> {
-        self.0.update(update)
+        self.store.update(update)
     }
 
     fn get<'a>(&'a self, table: &'a str, key: Item) -> BoxFuture<'a, Result<Option<Item>, StoreError>> {
-        self.0.get(table, key)
+        self.store.get(table, key)
     }
 
     fn scan<'a>(
@@ -119,15 +134,15 @@ impl Store for Remote {
         index: Option<&'a str>,
         start: Option<Item>,
     ) -> BoxFuture<'a, Result<Page, StoreError>> {
-        self.0.scan(table, index, start)
+        self.store.scan(table, index, start)
     }
 
     fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        self.0.query(query, start)
+        self.store.query(query, start)
     }
 
     fn delete_batch<'a>(&'a self, table: &'a str, keys: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
-        self.0.delete_batch(table, keys)
+        self.store.delete_batch(table, keys)
     }
 }
 
@@ -138,7 +153,7 @@ async fn seconds_to_pay(script: impl FnOnce(&ScriptedStore)) -> u64 {
     let store = ScriptedStore::new(memory.clone());
     script(&store);
     let consumer =
-        Consumer::new("payments", database(Remote(store.clone()))).inbox("inbox").on(handle).build().unwrap();
+        Consumer::new("payments", database(Remote::new(store.clone()))).inbox("inbox").on(handle).build().unwrap();
     let batch = SqsBatch::standard("q").record("1", &event_json("1", "a", Pay)).receive_count(2).to_json();
     let start = Instant::now();
     let results = consumer.process(&batch, PausedClock::start().deadline_in(5_000)).await.unwrap();
@@ -166,6 +181,36 @@ async fn a_slow_response_still_counts_after_the_request_was_sent_again() {
         };
         assert_eq!(seconds_to_pay(crawl).await, 4, "{operation:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_that_is_in_progress_is_not_given_up() {
+    for seconds in [2, 3, 20] {
+        let memory = MemoryStore::new().table("accounts", ["id"]);
+        memory.put_item("accounts", item([("id", text("a"))]));
+        let store = ScriptedStore::new(memory);
+        store.before(Operation::Transact, move || sleep(Duration::from_secs(seconds)));
+        let store = Remote { one_attempt: Some(AtomicBool::new(false)), ..Remote::new(store) };
+        let consumer = Consumer::new("payments", database(store)).inbox("inbox").on(handle).build().unwrap();
+        let batch = SqsBatch::standard("q").record("1", &event_json("1", "a", Pay)).to_json();
+        let results = consumer.process(&batch, PausedClock::start().deadline_in(30_000)).await.unwrap();
+        assert_eq!(results[0].verdict.name(), "applied", "{seconds}");
+    }
+}
+
+#[test]
+fn a_busy_item_is_given_up_soon_if_the_queue_has_other_work() {
+    let time_for = |accounts: &[&str]| {
+        let scenario = payments();
+        if accounts.len() > 1 {
+            scenario.kit().store().on(Operation::Transact, Fault::Pass);
+        }
+        let scenario = scenario.with_constant_fault(Fault::cancelled([Passed, TransactionConflict]));
+        let scenario = scenario.when_batch(accounts.iter().map(|account| payment(account, Pay)));
+        elapsed(&scenario.then_retried([accounts.len() - 1]))
+    };
+    assert!(time_for(&["b", "a"]) < Duration::from_millis(100));
+    assert!(time_for(&["a"]) > Duration::from_secs(3));
 }
 
 /// Otherwise, a message that stops the process takes along more of its neighbours, and each record is polled twice.

@@ -18,6 +18,7 @@ mod event_age;
 mod failing_dynamodb;
 mod fifo_groups;
 mod fixture;
+mod folding;
 mod gaps;
 mod inbox_key;
 mod inbox_layout;

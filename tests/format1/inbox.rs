@@ -2,7 +2,7 @@
 
 use aws_sdk_dynamodb::types::{Delete, Put};
 use oncebox::consumer::{HandlerError, Verdict};
-use oncebox::dynamodb::{CancelCode, Database, Item};
+use oncebox::dynamodb::{CancelCode, Database, Item, Table};
 use oncebox::effect::{Effects, Insert, Upsert};
 use oncebox::event::Message;
 use oncebox::inbox::{IdempotentRequest, InboxTable};
@@ -175,5 +175,29 @@ async fn an_upserted_item_recognises_its_event_and_accepts_the_next_version() {
         assert_eq!(system.deliver(status(1), &next).await.name(), "permanent");
         assert_eq!(system.deliver(status(2), &next).await, Verdict::Applied);
         assert_eq!(system.deliver(status(1), message(account)).await, Verdict::Stale);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn additions_to_one_item_keep_their_rows_of_format_1() {
+    async fn count(_: Message<Paid>) -> Result<Effects, HandlerError> {
+        Ok(Effects::new().apply(Table::new("ledger", ["account"]).item("all").add("events", 1)))
+    }
+    for inbox in inboxes() {
+        let system = System::in_memory().await;
+        let before = system.rows("inbox").await.len();
+        let consumer = system.consumer("billing").inbox_in(inbox).on(count).build().unwrap();
+        let batch = (0..6).fold(SqsBatch::standard("q").record("old", message("applied")), |batch, id| {
+            let mut body = serde_json::from_str::<serde_json::Value>(message("applied")).unwrap();
+            body["id"] = format!("new-{id}").into();
+            batch.record(&id.to_string(), &body.to_string())
+        });
+        for applied in [6, 0] {
+            let results = consumer.process(&batch.to_json(), system.deadline()).await.unwrap();
+            let count = |verdict: Verdict| results.iter().filter(|result| result.verdict == verdict).count();
+            assert_eq!((count(Verdict::Applied), count(Verdict::Duplicate)), (applied, 7 - applied));
+        }
+        assert_eq!(system.rows("inbox").await.len(), before + 6);
+        assert!(system.rows("ledger").await.iter().any(|account| account.get("events") == Some(&number(6))));
     }
 }

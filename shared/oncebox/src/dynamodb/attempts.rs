@@ -13,6 +13,9 @@ use crate::time::{Clock, Deadline};
 /// How long a write waits for a silent attempt after another one was refused.
 const MAX_LATE_RESPONSE: Duration = Duration::from_secs(30);
 
+/// The answer to a repeated transaction while DynamoDB is still working on an earlier attempt.
+const IN_PROGRESS: &str = "TransactionInProgressException";
+
 /// How often DynamoDB can refuse a write for which a whole batch waits.
 #[cfg(any(feature = "consumer", feature = "relay"))]
 pub(crate) const FEW_REFUSALS: u32 = 4;
@@ -73,6 +76,8 @@ pub(super) struct Attempts<'a> {
     /// interrupt the batch before all of its records have sent their requests.
     open: Vec<Request<'a>>,
     sent: u32,
+    /// How many of them DynamoDB answered with "in progress", which is no failure.
+    in_progress: u32,
     last_duration: Duration,
     /// The error of an attempt that may have been applied.
     unknown: Option<WriteError>,
@@ -89,6 +94,7 @@ impl<'a> Attempts<'a> {
             patience,
             open: Vec::new(),
             sent: 0,
+            in_progress: 0,
             last_duration: Duration::ZERO,
             unknown: None,
             has_lost_response: false,
@@ -118,6 +124,12 @@ impl<'a> Attempts<'a> {
                 Err(WriteError::OutcomeUnknown { code: "timeout".to_owned(), source: "no response".into() })
             }
         }
+    }
+
+    /// Returns whether DynamoDB has refused every attempt so far.
+    #[cfg(feature = "consumer")]
+    pub(super) fn wrote_nothing(&self) -> bool {
+        self.unknown.is_none() && self.open.is_empty() && !self.has_lost_response
     }
 
     async fn next_response(&mut self) -> Result<(), WriteError> {
@@ -150,6 +162,8 @@ impl<'a> Attempts<'a> {
             return Err(FailedWrite { error, may_be_ours: self.has_lost_response || !self.open.is_empty() });
         }
         let is_lasting = error.is_lasting();
+        let is_in_progress = matches!(&error, WriteError::OutcomeUnknown { code, .. } if code == IN_PROGRESS);
+        self.in_progress += u32::from(is_in_progress);
         // An unknown outcome stays unknown until an attempt has a definite one, because a conflict can be with our own
         // earlier attempt.
         let error = self.unknown.take().unwrap_or(error);
@@ -159,7 +173,7 @@ impl<'a> Attempts<'a> {
         // wrote anything.
         let (needed, limit) =
             if may_be_ours { (wait, limit.unknown) } else { (wait + self.last_duration, limit.certain) };
-        if is_lasting || self.sent >= limit || needed >= self.deadline.remaining(self.clock.now()) {
+        if is_lasting || self.sent - self.in_progress >= limit || needed >= self.deadline.remaining(self.clock.now()) {
             return Err(FailedWrite { error, may_be_ours });
         }
         self.unknown = may_be_ours.then_some(error);

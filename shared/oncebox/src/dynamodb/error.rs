@@ -241,6 +241,30 @@ impl WriteError {
         }
     }
 
+    /// Returns the positions of [`conflicts`](Self::conflicts), and those of the actions whose item was throttled.
+    #[cfg(feature = "consumer")]
+    pub(super) fn conflicts_and_throttles(&self) -> Vec<usize> {
+        let Self::Cancelled(reasons) = self else { return self.conflicts() };
+        reasons
+            .iter()
+            .enumerate()
+            .filter(|(_, reason)| reason.code.is_temporary())
+            .map(|(position, _)| position)
+            .collect()
+    }
+
+    /// Returns the same error for another member of the transaction.
+    #[cfg(feature = "consumer")]
+    pub(super) fn duplicate(&self) -> Self {
+        let text = |source: &BoxError| crate::telemetry::redacted_message(source.as_ref()).into();
+        match self {
+            Self::Cancelled(reasons) => Self::Cancelled(reasons.clone()),
+            Self::Rejected { code, source } => Self::Rejected { code: code.clone(), source: text(source) },
+            Self::Unavailable { code, source } => Self::Unavailable { code: code.clone(), source: text(source) },
+            Self::OutcomeUnknown { code, source } => Self::OutcomeUnknown { code: code.clone(), source: text(source) },
+        }
+    }
+
     /// Adds the names of the tables to the message.
     pub(super) fn in_tables<'a>(self, tables: impl IntoIterator<Item = &'a str>) -> Self {
         let names = BTreeSet::from_iter(tables);

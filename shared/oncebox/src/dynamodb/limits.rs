@@ -5,9 +5,9 @@ use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 use super::Item;
 
 /// Actions in one transaction (DynamoDB quotas, "Transactions").
-const MAX_ACTIONS: usize = 100;
+pub(super) const MAX_ACTIONS: usize = 100;
 /// Bytes in one transaction (DynamoDB quotas, "Transactions").
-const MAX_BYTES: usize = 4 * 1024 * 1024;
+pub(super) const MAX_BYTES: usize = 4 * 1024 * 1024;
 /// Bytes in one item (DynamoDB quotas, "Items").
 const MAX_ITEM_BYTES: usize = 400 * 1024;
 
@@ -42,7 +42,7 @@ pub(crate) fn check_size(actions: &[TransactWriteItem]) -> Result<(), String> {
 }
 
 /// Estimates the size as DynamoDB counts it ("DynamoDB item sizes and formats"): names and values in UTF-8.
-fn action_bytes(action: &TransactWriteItem) -> usize {
+pub(super) fn action_bytes(action: &TransactWriteItem) -> usize {
     let put = action.put.as_ref().map_or(0, |put| item_bytes(&put.item));
     let update = action.update.as_ref().map_or(0, |update| {
         item_bytes(&update.key) + update.expression_attribute_values.as_ref().map_or(0, item_bytes)

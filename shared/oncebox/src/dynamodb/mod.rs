@@ -27,4 +27,4 @@ pub(crate) use structs::{mismatch, to_put};
 pub(crate) use table::{Action, Actions, INVALID_KEY};
 pub use table::{IntoAttribute, Table, Write};
 #[cfg(feature = "consumer")]
-pub(crate) use turns::{ConditionalWrite, Turn, Turns};
+pub(crate) use turns::{Commit, ConditionalWrite, Turn, Turns};

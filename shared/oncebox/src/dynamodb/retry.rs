@@ -31,6 +31,8 @@ pub struct Database {
     ids: Arc<dyn IdGenerator>,
     pub(crate) backoff: Backoff,
     limit: Limit,
+    #[cfg(feature = "consumer")]
+    pub(super) pace: Arc<super::turns::Pace>,
     /// Whether the program uses the `Store` of the first release, and therefore expects its errors.
     pub(crate) has_first_api: bool,
 }
@@ -44,6 +46,8 @@ impl Database {
             ids: Arc::new(RandomIds),
             backoff: Backoff::default(),
             limit: Limit::NONE,
+            #[cfg(feature = "consumer")]
+            pace: Arc::default(),
             has_first_api: false,
         }
     }

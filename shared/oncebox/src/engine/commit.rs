@@ -5,7 +5,7 @@ use aws_sdk_dynamodb::types::TransactWriteItem;
 use jiff::Timestamp;
 
 use super::{Delivery, Verdict};
-use crate::dynamodb::{Database, StoreError, WriteError, check_size};
+use crate::dynamodb::{Commit, Database, StoreError, WriteError, check_size};
 use crate::effect::{Effects, MeasuredItems, OnConditionFailed};
 use crate::event::{Cause, Emit, Envelope};
 use crate::inbox::{InboxKey, InboxLayout, InboxTable, TransactionFailure};
@@ -87,6 +87,7 @@ impl Committer {
             return Attempt::Done(Verdict::Transient("the consumer has no inbox table; set INBOX_TABLE".to_owned()));
         };
         // The inbox key is at position 0, and the end of an HTTP call at the last position.
+        let additions = effects.actions.additions(1);
         let writes = match effects.actions.build() {
             Ok(writes) => writes,
             Err(mistake) => return permanent(&mistake),
@@ -111,13 +112,15 @@ impl Committer {
         }
         #[cfg(feature = "fault-injection")]
         self.sabotage.before_commit(&mut actions, delivery.message).await;
-        let Err(error) = self.transact(&actions, rows, delivery).await else {
+        let last = actions.len() - 1;
+        let commit = Commit::new(actions).folding(key.partition_key(), additions);
+        let Err(error) = self.transact(commit, rows, delivery).await else {
             return Attempt::Done(Verdict::Applied);
         };
         match key.explain(&error, 0) {
             TransactionFailure::Duplicate => Attempt::Done(Verdict::Duplicate),
             TransactionFailure::IdReused => Attempt::Done(id_reused()),
-            TransactionFailure::ConditionFailed(positions) if ends_call && positions.contains(&(actions.len() - 1)) => {
+            TransactionFailure::ConditionFailed(positions) if ends_call && positions.contains(&last) => {
                 Attempt::Done(Verdict::Transient("another delivery has taken over the HTTP call".to_owned()))
             }
             TransactionFailure::ConditionFailed(positions) => {
@@ -141,13 +144,13 @@ impl Committer {
     /// Commits a transaction that adds `rows` to the outbox.
     pub(super) async fn transact(
         &self,
-        actions: &[TransactWriteItem],
+        commit: Commit,
         rows: Vec<Row>,
         delivery: &Delivery<'_>,
     ) -> Result<(), WriteError> {
         {
             let _timer = delivery.trace.time_commit();
-            self.database.commit(actions, delivery.turn, delivery.deadline).await?;
+            self.database.commit(commit, delivery.turn, delivery.deadline).await?;
         }
         crate::fault::point("consumer-after-commit");
         delivery.add_emitted(rows);

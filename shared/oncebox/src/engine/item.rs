@@ -10,7 +10,7 @@ use aws_sdk_dynamodb::types::{ReturnValuesOnConditionCheckFailure, TransactWrite
 
 use super::commit::{Attempt, Committer, explain_conditions, id_reused, permanent, rejected, stale};
 use super::{Delivery, Verdict};
-use crate::dynamodb::{CancelCode, ConditionalWrite, FailedWrite, Item, WriteError, check_size};
+use crate::dynamodb::{CancelCode, Commit, ConditionalWrite, FailedWrite, Item, WriteError, check_size};
 use crate::effect::{AppliedIds, Change, ChangeOnce, ConditionalEffect, Effects, Existing, Writer};
 use crate::event::{Emit, Envelope, short_hash};
 use crate::inbox::{InboxKey, TransactionFailure};
@@ -124,7 +124,7 @@ impl Committer {
             Ok(actions) => actions,
             Err(problem) => return permanent(&problem),
         };
-        let Err(error) = self.transact(&actions, rows, delivery).await else {
+        let Err(error) = self.transact(Commit::new(actions), rows, delivery).await else {
             return Attempt::Done(Verdict::Applied);
         };
         let position = usize::from(key.is_some());

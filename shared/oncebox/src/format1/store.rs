@@ -315,6 +315,9 @@ impl Layer {
     }
 
     async fn transact_translated(&self, mut actions: Vec<TransactWriteItem>, token: &str) -> Result<(), WriteError> {
+        let is_row =
+            |action: &mut TransactWriteItem| target(action).and_then(|(table, row)| self.partition_key(table, row));
+        refuse_several_events(actions.iter_mut().filter_map(is_row).count())?;
         let Some((index, pk, row)) = self.find_row(&mut actions) else {
             return self.inner.transact(actions, token).await;
         };
@@ -335,10 +338,11 @@ impl Layer {
         mut actions: Vec<TransactWriteItem>,
         token: &str,
     ) -> Result<(), WriteError> {
-        let candidates =
-            actions.iter().enumerate().filter_map(|(index, action)| Some((index, self.mirrored(mirror, action)?)));
+        let mirrored = |(index, action)| Some((index, self.mirrored(mirror, action)?));
+        let candidates: Vec<_> = actions.iter().enumerate().filter_map(mirrored).collect();
+        refuse_several_events(candidates.iter().filter(|(_, (_, action))| action.put.is_some()).count())?;
         // Beside an inbox row, a check is the user's own.
-        let found = candidates.min_by_key(|(_, (_, action))| action.put.is_none());
+        let found = candidates.into_iter().min_by_key(|(_, (_, action))| action.put.is_none());
         let Some((index, (pk, mirrored))) = found else { return self.inner.transact(actions, token).await };
         actions.push(mirrored);
         let count = actions.len();
@@ -410,4 +414,13 @@ fn refuses_key(error: &WriteError, index: usize) -> bool {
         WriteError::Rejected { .. } => error.is_wrong_key(),
         WriteError::Unavailable { .. } | WriteError::OutcomeUnknown { .. } => false,
     }
+}
+
+/// Makes events that were folded into one transaction go alone, because the layer translates one row.
+fn refuse_several_events(rows: usize) -> Result<(), WriteError> {
+    if rows > 1 {
+        let source = "a table of format 1 takes one row in each transaction".into();
+        return Err(WriteError::Rejected { code: "request".to_owned(), source });
+    }
+    Ok(())
 }

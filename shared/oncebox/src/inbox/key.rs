@@ -117,6 +117,10 @@ impl InboxKey {
         self.table.name()
     }
 
+    pub(crate) fn partition_key(&self) -> &str {
+        &self.pk
+    }
+
     /// Returns the primary key of the row.
     #[must_use]
     pub fn item_key(&self) -> Item {

@@ -21,6 +21,16 @@ impl Actions {
         self.0.push(action);
     }
 
+    /// Returns the writes that only add to numbers. `offset` is the position of the first action in its transaction.
+    #[cfg(feature = "consumer")]
+    pub(crate) fn additions(&self, offset: usize) -> Vec<(usize, super::Addition)> {
+        let addition = |(position, action): (usize, &Action)| match action {
+            Action::Typed(write) => Some((position, super::Addition::of(write)?)),
+            Action::Sdk(_) => None,
+        };
+        (offset..).zip(&self.0).filter_map(addition).collect()
+    }
+
     /// Returns the SDK's actions, or the first mistake, without payload.
     pub(crate) fn build(self) -> Result<Vec<TransactWriteItem>, String> {
         self.check_items_differ()?;

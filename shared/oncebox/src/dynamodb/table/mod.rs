@@ -5,6 +5,8 @@
 //! return no `Result`.
 
 mod actions;
+#[cfg(feature = "consumer")]
+mod addition;
 mod expression;
 mod value;
 mod write;
@@ -17,6 +19,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub(crate) use actions::{Action, Actions};
+#[cfg(feature = "consumer")]
+pub(crate) use addition::Addition;
 pub use value::IntoAttribute;
 use write::Operation;
 pub use write::Write;
