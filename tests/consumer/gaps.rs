@@ -27,7 +27,7 @@ fn a_shuffled_batch_is_applied_up_to_its_first_gap() {
 #[test]
 fn the_delay_depends_on_the_missing_events_and_on_the_last_advance() {
     for (sequence, stalled_minutes, seconds) in
-        [(3, 0, 5), (52, 0, 100), (u64::MAX, 0, 900), (3, 4, 120), (3, 50, 300), (3, 300, 900)]
+        [(3, 0, 1), (52, 0, 13), (u64::MAX, 0, 900), (3, 4, 118), (3, 50, 300), (3, 300, 900)]
     {
         ordered(Given::new())
             .when(event(1))
@@ -79,7 +79,7 @@ fn one_small_batch_after_a_pause_does_not_end_the_wait() {
 
 #[test]
 fn a_long_timeout_does_not_make_the_wait_longer() {
-    ordered(Given::new()).timeout(15 * MINUTE).when(event(1)).when(event(3)).then_retry_delay(5..=5);
+    ordered(Given::new()).timeout(15 * MINUTE).when(event(1)).when(event(3)).then_retry_delay(1..=1);
 }
 
 #[test]

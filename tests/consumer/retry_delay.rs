@@ -47,8 +47,8 @@ fn only_failed_messages_are_delayed() {
 }
 
 #[test]
-fn a_delay_grows_with_the_deliveries_and_outlasts_the_invocation() {
-    for (receive_count, seconds) in [(1, 30..=30), (6, 48..=64), (2_000_000_000, 675..=900)] {
+fn a_delay_grows_with_the_deliveries_but_not_with_the_timeout() {
+    for (receive_count, seconds) in [(1, 5..=5), (6, 48..=64), (2_000_000_000, 675..=900)] {
         let (scenario, queue) = payments_with_delays(false);
         scenario.timeout(Duration::from_millis(29_100)).when_batch((0..100).map(|_| failing(receive_count)));
         let delays = self::seconds(&queue);
@@ -268,7 +268,33 @@ fn a_batch_of_one_second_is_slow_only_for_a_consumer_that_makes_calls() {
             })
             .timeout(Duration::from_secs(30))
             .when_batch((0..10).map(|_| payment("a", PaySlowly).receive_count(3)))
+            .wait(Duration::from_secs(60))
             .when_batch([payment("a", Pay), payment("b", Pay).receive_count(8)]);
         assert_eq!(queue.deleted().last().unwrap(), first);
+    }
+}
+
+#[test]
+fn a_fifo_group_that_fails_once_waits_for_seconds_also_with_a_long_timeout() {
+    for seconds in [30, 300, 900] {
+        let scenario = given().fifo().consumer(crate::fixture::payment_consumer).timeout(Duration::from_secs(seconds));
+        scenario.when_batch([failing(1), payment("a", Pay)]).then_retry_delay(5..=5);
+    }
+}
+
+#[test]
+fn a_process_spends_little_of_its_time_on_running_messages_alone() {
+    for receive_count in [3, 4, 8, 16] {
+        let batch = || ["a", "b", "c"].map(|account| payment(account, PaySlowly).receive_count(receive_count));
+        let (mut scenario, queue) = payments_with_delays(false);
+        for _ in 0..20 {
+            scenario = scenario.when_batch(batch()).then_retried([]);
+        }
+        // One batch takes 300 ms, and the others 100 ms.
+        assert_eq!(crate::fixture::elapsed(&scenario).as_millis() / 100, 3 + 19, "{receive_count}");
+        // If one of them had stopped the process, they would have returned at different times.
+        let mut last: Vec<_> = seconds(&queue).into_iter().rev().take(12).collect();
+        last.dedup();
+        assert!(last.len() > 4, "{last:?}");
     }
 }

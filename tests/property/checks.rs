@@ -127,13 +127,13 @@ pub(crate) fn delays(
             continue;
         }
         let delay = Duration::from_secs(u64::from(*seconds));
-        // An event that waits for earlier ones only leaves time for the response, and its FIFO group returns with it.
+        // A delay leaves time for the response. An event that waits for earlier ones returns sooner, and its FIFO group returns with it.
         let may_wait = batch
             .positions
             .iter()
             .map(|position| &queue.messages[*position])
             .any(|other| matches!(other.kind, Kind::Next(_)) && (queue.is_fifo || other.id == message.id));
-        let least = if may_wait { remaining.min(Duration::from_secs(5)) } else { remaining };
+        let least = remaining.min(Duration::from_secs(if may_wait { 1 } else { 5 }));
         prop_assert!(delay >= least, "{} is delayed by {delay:?}, but {remaining:?} remain", message.id);
         prop_assert!(*seconds <= 12 * 3600, "SQS does not allow {delay:?}");
         if queue.is_fifo && message.anomaly != Anomaly::NoGroup {

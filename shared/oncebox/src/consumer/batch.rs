@@ -15,7 +15,7 @@ use super::queue::SourceQueue;
 use super::record::{Record, parse_batch};
 use super::result::RecordResult;
 use super::schedule::retry_delay::retries;
-use super::schedule::{Durations, LastBatch, RetryLimits};
+use super::schedule::{Durations, History, RetryLimits};
 use super::{InvocationError, Queue, report};
 use crate::dynamodb::{Database, Turns};
 use crate::inbox::days;
@@ -38,7 +38,7 @@ pub(super) struct Inner<S> {
     pub(super) response_time: Duration,
     /// The most records that a batch had so far. Lambda does not tell a function its batch size.
     pub(super) largest_batch: AtomicUsize,
-    pub(super) last_batch: Mutex<LastBatch>,
+    pub(super) history: Mutex<History>,
 }
 
 impl<S: Clone + Send + Sync + 'static> Consumer<S> {
@@ -93,18 +93,18 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
             later_rounds: 0.into(),
         };
         let queue = SourceQueue::new(self.queue.as_deref(), records, &committer.database, deadline);
-        let last_batch = || self.inner.last_batch.lock().unwrap_or_else(PoisonError::into_inner);
+        let history = || self.inner.history.lock().unwrap_or_else(PoisonError::into_inner);
         let executor = Executor {
             processor,
             invocation: &invocation,
             queue: &queue,
             records,
             concurrency: *concurrency,
-            last_batch: *last_batch(),
+            history: *history(),
         };
-        let results = executor.run(&ordered_groups(records, |record| processor.events(record))).await;
-        *last_batch() =
-            LastBatch::new(end.remaining(now), end.remaining(committer.database.now()), processor.makes_calls());
+        let (results, alone) = executor.run(&ordered_groups(records, |record| processor.events(record))).await;
+        let finished = committer.database.now();
+        history().add(end.remaining(now), end.remaining(finished), processor.makes_calls(), alone, finished);
         if let Some(outbox) = &committer.outbox {
             let rows = invocation.emitted.into_inner().unwrap_or_else(PoisonError::into_inner);
             outbox.publish(rows, invocation.quarantine_deadline).await;

@@ -164,7 +164,7 @@ impl Consumer {
                 concurrency: 64,
                 response_time: Duration::from_millis(200),
                 largest_batch: 0.into(),
-                last_batch: Mutex::default(),
+                history: Mutex::default(),
             },
             needs_inbox: false,
             forgets: false,
@@ -582,7 +582,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     #[cfg(feature = "operations")]
     pub(crate) fn finish_with_bound_state(mut self) -> Consumer {
         self.open();
-        let Inner { processor: old, concurrency, response_time, largest_batch, last_batch } = self.inner;
+        let Inner { processor: old, concurrency, response_time, largest_batch, history } = self.inner;
         let processor = Processor {
             handlers: super::handler::bind_state(old.handlers, &old.state),
             state: (),
@@ -597,7 +597,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
             max_receive_count: old.max_receive_count,
             calls: old.calls,
         };
-        let inner = Inner { processor, concurrency, response_time, largest_batch, last_batch };
+        let inner = Inner { processor, concurrency, response_time, largest_batch, history };
         Consumer { inner: Arc::new(inner), queue: self.queue }
     }
 

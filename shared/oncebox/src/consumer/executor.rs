@@ -1,8 +1,10 @@
 //! Runs the records of a batch as `schedule` decides, and tells the queue when to deliver the rest again.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
+use tokio::time::Instant;
 
 use super::apply::Processor;
 use super::groups::{Entry, OrderedGroup};
@@ -10,7 +12,7 @@ use super::process::Invocation;
 use super::queue::SourceQueue;
 use super::record::Record;
 use super::result::RecordResult;
-use super::schedule::{LastBatch, Retry, Rounds, second_runs};
+use super::schedule::{History, Retry, Rounds, second_runs};
 use crate::engine::Verdict;
 
 pub(super) struct Executor<'a, S> {
@@ -20,7 +22,7 @@ pub(super) struct Executor<'a, S> {
     pub(super) records: &'a [Record<'a>],
     /// How many groups run at the same time.
     pub(super) concurrency: usize,
-    pub(super) last_batch: LastBatch,
+    pub(super) history: History,
 }
 
 /// What has become of the records so far.
@@ -29,18 +31,22 @@ struct Progress {
     results: Vec<RecordResult>,
     /// The positions of the records that are finished, but still in the queue.
     finished: Vec<usize>,
+    /// How long records have run alone.
+    alone: Duration,
 }
 
 impl<S: Clone + Send + Sync + 'static> Executor<'_, S> {
-    /// Returns the result of each record, in the order of the batch.
-    pub(super) async fn run(&self, groups: &[OrderedGroup<'_>]) -> Vec<RecordResult> {
-        let Rounds { overdue, new, redelivered, alone } = Rounds::plan(groups, self.last_batch, self.invocation.now);
+    /// Returns the result of each record, in the order of the batch, and how long records kept others waiting by running alone.
+    pub(super) async fn run(&self, groups: &[OrderedGroup<'_>]) -> (Vec<RecordResult>, Duration) {
+        let Rounds { overdue, new, redelivered, alone, has_suspects } =
+            Rounds::plan(groups, self.history, self.invocation.now);
         let results = vec![RecordResult::new(Verdict::NotStarted); self.records.len()];
-        let mut progress = Progress { results, finished: Vec::new() };
+        let mut progress = Progress { results, finished: Vec::new(), alone: Duration::ZERO };
         // A process that stops sets no delays, so redelivered messages, and new ones behind them, get theirs in advance.
         if self.records.len() > 1 {
             let behind = if overdue.is_empty() { &[][..] } else { new.as_slice() };
-            self.delay(&[overdue.as_slice(), behind, &redelivered, &alone].concat(), Retry::without_failure).await;
+            let retry = if has_suspects { Retry::apart } else { Retry::without_failure };
+            self.delay(&[overdue.as_slice(), behind, &redelivered, &alone].concat(), retry).await;
         }
         let together = [&new, &redelivered].into_iter().filter(|groups| !groups.is_empty());
         let mut later_rounds = overdue.len() + together.clone().count() + alone.len();
@@ -48,6 +54,7 @@ impl<S: Clone + Send + Sync + 'static> Executor<'_, S> {
             later_rounds -= 1;
             self.invocation.later_rounds.store(later_rounds, Ordering::Relaxed);
         };
+        let are_several_alone = overdue.iter().chain(&alone).flat_map(|group| &group.entries).nth(1).is_some();
         for group in overdue {
             start_round();
             self.run_alone(group, &mut progress).await;
@@ -63,7 +70,7 @@ impl<S: Clone + Send + Sync + 'static> Executor<'_, S> {
         for waiting in second_runs(groups, &progress.results) {
             self.run_again(&waiting, &mut progress).await;
         }
-        progress.results
+        (progress.results, if are_several_alone { progress.alone } else { Duration::ZERO })
     }
 
     /// Runs records that waited for earlier events, until one still has to wait.
@@ -116,6 +123,7 @@ impl<S: Clone + Send + Sync + 'static> Executor<'_, S> {
         if !self.has_time() {
             return;
         }
+        let start = Instant::now();
         let retry = Retry::after_others(self.queue.remaining());
         futures::join!(self.delay(std::slice::from_ref(&group), |_| retry), self.delete_finished(progress));
         let mut is_blocked = false;
@@ -129,6 +137,7 @@ impl<S: Clone + Send + Sync + 'static> Executor<'_, S> {
             is_blocked = group.is_fifo && result.is_retried();
             progress.set(entry.index, result);
         }
+        progress.alone += start.elapsed();
     }
 
     async fn delay(&self, groups: &[&OrderedGroup<'_>], retry: impl Fn(&Record<'_>) -> Retry) {

@@ -91,6 +91,7 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
         }
         let (message_id, receive_count) = (entry.record.message_id.as_deref(), entry.record.receive_count());
         let trace = RecordTrace::start(&self.committer.consumer, database, event, message_id, receive_count);
+        let mut is_busy = false;
         let work = async {
             let verdict = match decoded {
                 _ if invocation.limits.stops_process(entry, invocation.now) => {
@@ -109,7 +110,9 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
                         message: [&entry.record.queue_arn, &entry.record.receipt_handle].map(Option::as_deref),
                     };
                     // In a box, because the futures around this one would otherwise copy its 3 KB several times.
-                    self.isolate(invocation.timer.clone(), Box::pin(self.apply(&delivery))).await
+                    let verdict = self.isolate(invocation.timer.clone(), Box::pin(self.apply(&delivery))).await;
+                    is_busy = delivery.turn.is_busy();
+                    verdict
                 }
                 Err(malformed) => Verdict::Malformed(malformed.to_string()),
             };
@@ -125,6 +128,7 @@ impl<S: Clone + Send + Sync + 'static> Processor<S> {
         let end = database.now();
         result.sample = Some(trace.sample(end));
         result.gap = trace.gap.get().copied();
+        result.is_busy = is_busy;
         result.min_retry_delay = trace.min_retry_delay(end);
         invocation.durations.add(event_type, Duration::try_from(end.duration_since(start)).unwrap_or_default());
         trace.span.in_scope(|| result.log());

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt};
 
 use super::record::Record;
-use super::schedule::retry_delay::{Retry, delays};
+use super::schedule::retry_delay::{RESPONSE_TIME, Retry, delays};
 use crate::dynamodb::Database;
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
@@ -63,14 +63,19 @@ impl<'q> SourceQueue<'q> {
 
     /// Sets when messages are delivered again, but not before this invocation has responded.
     pub(super) async fn delay(&self, retries: &[(&Record<'_>, Retry)]) {
+        self.delay_beyond(retries, self.remaining()).await;
+    }
+
+    async fn delay_beyond(&self, retries: &[(&Record<'_>, Retry)], least: Duration) {
         let Some((queue, arn)) = self.client else { return };
-        let entries = delays(retries, self.remaining());
+        let entries = delays(retries, least);
         self.send(&entries, "the retry delay was not set", |entries| queue.delay(arn, entries)).await;
     }
 
     /// Sets the delays of a finished batch, also after a slow request. Without them, a failing message uses up its receives.
     pub(super) async fn finish(self, retries: &[(&Record<'_>, Retry)]) {
-        Self { timeout: TIMEOUT, is_unreachable: AtomicBool::new(false), ..self }.delay(retries).await;
+        let response = self.remaining().min(RESPONSE_TIME);
+        Self { timeout: TIMEOUT, is_unreachable: AtomicBool::new(false), ..self }.delay_beyond(retries, response).await;
     }
 
     /// Deletes messages that were processed, so that they are not delivered again if the process stops.

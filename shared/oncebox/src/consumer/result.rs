@@ -24,6 +24,8 @@ pub struct RecordResult {
     pub(super) events: Vec<(usize, RecordResult)>,
     /// Whether the record has advanced until the time ended, so that its next delivery need not wait.
     pub(super) continues: bool,
+    /// Whether the record lost against other processes that write the same item.
+    pub(super) is_busy: bool,
 }
 
 impl RecordResult {
@@ -37,6 +39,7 @@ impl RecordResult {
             given_up: None,
             events: Vec::new(),
             continues: false,
+            is_busy: false,
         }
     }
 

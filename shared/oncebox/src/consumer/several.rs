@@ -192,6 +192,7 @@ impl<S: Clone + Send + Sync + 'static> Run<'_, S> {
         let worst = results().chain(&late).rev().max_by_key(rank);
         RecordResult {
             gap: worst.and_then(|result| result.gap),
+            is_busy: worst.is_some_and(|result| result.is_busy),
             min_retry_delay: results().map(|result| result.min_retry_delay).max().unwrap_or_default(),
             ..RecordResult::new(worst.map_or(Verdict::Duplicate, |result| result.verdict.clone()))
         }

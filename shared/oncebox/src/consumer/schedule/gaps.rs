@@ -9,8 +9,11 @@ use crate::consumer::groups::{Entry, OrderedGroup};
 use crate::consumer::result::RecordResult;
 use crate::effect::Gap;
 
-/// About how long an item that catches up needs for each missing event.
-const TIME_PER_EVENT: Duration = Duration::from_secs(2);
+/// How long an item that catches up needs at least for each missing event. An event that returns too early only waits
+/// again, but one that returns too late holds up all behind it.
+const TIME_PER_EVENT: Duration = Duration::from_millis(250);
+/// For how long an item can seem stalled because its events take their turns, or because clocks differ.
+const USUAL_STALL: Duration = Duration::from_secs(5);
 /// After an outage, the missing event can need 15 minutes to return, and only then do the others see the item advance. They
 /// look this often, so that the two delays do not add up to half an hour.
 const STALLED_DELAY: Duration = Duration::from_secs(300);
@@ -25,7 +28,7 @@ pub(super) fn stalled_for(gap: Gap, waited: Duration, now: Timestamp) -> Duratio
 /// Returns the delay of a waiting event: until about its turn, and longer while the item does not advance.
 pub(super) fn delay(gap: Gap, waited: Duration, window: Duration, now: Timestamp) -> Duration {
     let until_turn = TIME_PER_EVENT.saturating_mul(gap.missing.try_into().unwrap_or(u32::MAX));
-    let backoff = stalled_for(gap, waited, now) / 2;
+    let backoff = stalled_for(gap, waited, now).saturating_sub(USUAL_STALL) / 2;
     until_turn.max(if waited < window / STALLED_PART { backoff.min(STALLED_DELAY) } else { backoff })
 }
 

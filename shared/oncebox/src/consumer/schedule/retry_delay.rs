@@ -11,6 +11,8 @@ use crate::consumer::result::RecordResult;
 
 /// The delay after the first delivery, which doubles with each further one.
 const FIRST_DELAY: Duration = Duration::from_secs(2);
+/// SQS counts whole seconds, and a message must not return before its batch has responded.
+const SHORTEST_DELAY: Duration = Duration::from_secs(1);
 /// With more than 19 minutes, the `maxReceiveCount` of all templates would be too high for a queue that keeps messages for 14
 /// days. `infra/cdk/lib/consumer.ts` calculates with both delays too.
 pub(super) const LONGEST_DELAY: Duration = Duration::from_secs(900);
@@ -24,15 +26,21 @@ pub(super) const SQS_MAX_RECEIVES: u32 = 1000;
 /// How much later a message that stops the process is delivered again than those that waited for it.
 const AFTER_OTHERS: Duration = Duration::from_secs(30);
 /// How long an invocation needs at most to respond after its last record.
-const RESPONSE_TIME: Duration = Duration::from_secs(5);
+pub(in crate::consumer) const RESPONSE_TIME: Duration = Duration::from_secs(5);
 /// How often a message that has not failed is delivered again at once. More would use up its receives.
 const MAX_QUICK_RETRIES: u32 = 10;
+
+/// A message that lost against others for a busy item waits between one and two times this part of its age. A growing
+/// backlog thereby leaves room for other messages, and the end of a backlog does not wait long.
+const BUSY_DELAY: f64 = 0.25;
 
 /// When a message is delivered again.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::consumer) enum Retry {
     /// As soon as this invocation has ended.
     AtOnce,
+    /// Soon, but at a random time, so that it gets other neighbours.
+    Apart,
     /// Later after each delivery, but not before this time has passed.
     After(Duration),
     /// After this time, however often it was delivered. Only for a finished batch.
@@ -43,6 +51,11 @@ impl Retry {
     /// Returns the retry of a message that gets no result, because others use all the time or stop the process.
     pub(in crate::consumer) fn without_failure(record: &Record<'_>) -> Self {
         if record.receive_count() < MAX_QUICK_RETRIES { Self::AtOnce } else { Self::After(Duration::ZERO) }
+    }
+
+    /// Returns the retry of a message that runs beside others, although one of them may stop the process.
+    pub(in crate::consumer) fn apart(record: &Record<'_>) -> Self {
+        if record.receive_count() < MAX_QUICK_RETRIES { Self::Apart } else { Self::After(Duration::ZERO) }
     }
 
     /// Returns the retry of a message that stops the process while it runs alone.
@@ -60,8 +73,9 @@ pub(in crate::consumer) fn retries<'a>(
 ) -> Vec<(&'a Record<'a>, Retry)> {
     let retried = || records.iter().zip(results).filter(|(_, result)| result.is_retried());
     // During an outage, the records that were not started would fail too.
-    let has_failure =
-        retried().any(|(_, result)| result.verdict.error().is_some() && result.gap.is_none() && !result.continues);
+    let has_failure = retried().any(|(_, result)| {
+        result.verdict.error().is_some() && result.gap.is_none() && !result.continues && !result.is_busy
+    });
     // If a message with many deliveries has finished, it is soon the turn of the others. They keep half of their receives.
     let advances = records
         .iter()
@@ -70,7 +84,10 @@ pub(in crate::consumer) fn retries<'a>(
     let retry = |record: &Record<'_>, result: &RecordResult| match result.gap {
         _ if result.continues => Retry::In(result.min_retry_delay),
         Some(gap) => Retry::In(gaps::delay(gap, record.retried_for(now), window, now)),
-        None if has_failure => Retry::After(result.min_retry_delay),
+        None if result.is_busy && record.receive_count() < deliveries(window, JITTER) / 2 => {
+            Retry::In(record.retried_for(now).mul_f64(BUSY_DELAY * (1.0 + fastrand::f64())).max(RESPONSE_TIME))
+        }
+        None if has_failure || result.is_busy => Retry::After(result.min_retry_delay),
         None if advances && record.receive_count() < deliveries(window, JITTER) / 2 => Retry::AtOnce,
         None => Retry::without_failure(record),
     };
@@ -87,7 +104,8 @@ pub(in crate::consumer) fn delays(retries: &[(&Record<'_>, Retry)], remaining: D
         let own_delay = || {
             let delay = match retry {
                 Retry::AtOnce => remaining,
-                Retry::In(delay) => delay.clamp(remaining.min(RESPONSE_TIME), LONGEST_DELAY),
+                Retry::Apart => remaining + AFTER_OTHERS.mul_f64(fastrand::f64()),
+                Retry::In(delay) => delay.clamp(SHORTEST_DELAY, LONGEST_DELAY),
                 Retry::After(least) => {
                     delay(record.receive_count(), JITTER * fastrand::f64()).max(least).max(remaining)
                 }
