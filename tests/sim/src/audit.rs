@@ -207,6 +207,15 @@ pub(crate) fn audit(world: &World) -> Audit {
             *latest = number(&effect.event).max(*latest);
         }
     }
+    for subscriber in [Subscriber::Billing, Subscriber::Statement].into_iter().filter(|_| world.has_totals()) {
+        let n = |item: &Item| item["n"].as_n().unwrap().parse::<u64>().unwrap();
+        let is_own = |item: &&Item| string(item, "id").starts_with(&format!("{}/", subscriber.name()));
+        let counted: u64 = world.tables.items("effects").iter().filter(is_own).map(n).sum();
+        let total = world.tables.item("totals", [subscriber.name()]).as_ref().map_or(0, n);
+        if total != counted {
+            find(if total < counted { Problem::Lost } else { Problem::AppliedTwice }, subscriber, "total");
+        }
+    }
     let calls = &lock(&world.provider).calls;
     for (event, details) in &committed {
         for subscriber in Subscriber::ALL.into_iter().filter(|subscriber| world.is_subscribed(*subscriber)) {

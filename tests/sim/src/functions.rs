@@ -9,6 +9,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use oncebox::consumer::Consumer;
 use oncebox::dynamodb::Database;
+use oncebox::effect::Reads;
 use oncebox::http::Provider;
 use oncebox::operations::{Quarantine, Replay, Selection};
 use oncebox::outbox::{Destination, Outbox, Routes};
@@ -17,6 +18,7 @@ use oncebox::time::{Clock, Deadline};
 use oncebox_testing::CountedIds;
 use tokio::sync::Notify;
 
+use crate::busy_handlers;
 use crate::clients;
 use crate::dry_runs;
 use crate::events::{OrderBilled, OrderBilled2, OrderInvoiced};
@@ -172,7 +174,12 @@ fn consumer(world: &Arc<World>, database: &Database, app: App) -> Consumer<App> 
             if version >= 3 { builder.on(handlers::write_receipt::<OrderInvoiced>) } else { builder }
         }
         Subscriber::Balance => builder.on_unhandled(|_| None).on(handlers::update_balance),
-        Subscriber::Statement => builder.on(handlers::add_to_statement),
+        Subscriber::Statement => match world.plan.writes {
+            Some(writes) => builder
+                .outbox(Outbox::new(database.clone(), "outbox", "/sim"))
+                .on(move |event, reads: Reads| busy_handlers::write(writes, event, reads)),
+            None => builder.on(handlers::add_to_statement),
+        },
     };
     match world.mutant {
         Some(Mutant::IdsOnlyInItem) => builder.retry_unhandled().remember_in_items_only(),

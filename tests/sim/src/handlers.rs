@@ -9,7 +9,7 @@ use aws_sdk_dynamodb::types::Update;
 use futures::future::Either;
 use oncebox::call::ClientCall;
 use oncebox::consumer::HandlerError;
-use oncebox::dynamodb::Item;
+use oncebox::dynamodb::{Item, Table};
 use oncebox::effect::{Change, Effects, Insert, Upsert, UpsertNext};
 use oncebox::event::{Emit, Message};
 use oncebox::http::{HttpCall, OnUnknown, Request};
@@ -44,6 +44,12 @@ pub(crate) struct App {
 }
 
 impl App {
+    /// Returns effects that count the event in the one item of this subscriber.
+    fn total(&self) -> Effects {
+        let add = Table::new("totals", ["id"]).item(self.subscriber.name()).add("n", 1).leaving_at_least(1);
+        self.world.has_totals().then_some(add).into_iter().fold(Effects::new(), Effects::apply)
+    }
+
     /// Remembers that a handler has received the event, and fails if the plan says so.
     async fn receive(&self, fact: &Fact) -> Result<()> {
         if self.is_dry_run {
@@ -114,7 +120,7 @@ pub(crate) async fn bill(event: Message<OrderPlaced>, app: App) -> Result<Either
         _ => Emit::new(&OrderInvoiced(event.0.clone())),
     };
     Ok(if (events::number(&event.0.name) + u64::from(app.version)).is_multiple_of(2) {
-        Either::Left(Effects::new().update(count(app.subscriber, &event.0.name, &event.0)).emit(billed))
+        Either::Left(app.total().update(count(app.subscriber, &event.0.name, &event.0)).emit(billed))
     } else {
         Either::Right(change(app.subscriber, &event.0).emit(billed))
     })
@@ -178,5 +184,5 @@ pub(crate) async fn update_balance(event: Message<BalanceMoved>, app: App) -> Re
 
 pub(crate) async fn add_to_statement(event: Message<BalanceMoved>, app: App) -> Result<Effects> {
     app.receive(&event.0).await?;
-    Ok(Effects::new().update(count(app.subscriber, &event.0.account, &event.0)))
+    Ok(app.total().update(count(app.subscriber, &event.0.account, &event.0)))
 }

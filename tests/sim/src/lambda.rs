@@ -44,7 +44,7 @@ pub(crate) async fn run<T>(
 /// Delivers the messages of a queue to its function.
 pub(crate) async fn consume(world: Arc<World>, subscriber: Subscriber) {
     let (instances, (size, window)) = match world.plan.capacity {
-        Some(capacity) => (capacity.instances as usize, (capacity.batch_size, Duration::ZERO)),
+        Some(capacity) => (capacity.instances as usize, (capacity.batch_size, world.plan.batching_window)),
         None => (MAX_CONCURRENCY, functions::batch(subscriber)),
     };
     let slots = Arc::new(Semaphore::new(instances));

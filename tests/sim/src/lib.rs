@@ -12,6 +12,7 @@
 //! * [`Mutant`] is a naive design that the audit must catch, so that we know that it can.
 
 mod audit;
+mod busy_handlers;
 mod clients;
 mod conflicts;
 mod deployments;
@@ -19,6 +20,7 @@ mod dry_runs;
 mod events;
 mod functions;
 mod handlers;
+mod item_limit;
 mod journal;
 mod lambda;
 mod latency;
@@ -42,6 +44,7 @@ mod topology;
 mod world;
 
 pub use audit::{Finding, Problem};
+pub use busy_handlers::Writes;
 pub use load::{short_load_figure, write_load_table};
 pub use mutants::Mutant;
 pub use outages::write_outage_table;

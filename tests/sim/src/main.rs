@@ -53,8 +53,8 @@ fn main() -> ExitCode {
         let is_good = outages == "providers" || write_outage_table().unwrap();
         return if write_provider_table().unwrap() && is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
-    if setting::<u8>("LOAD").is_some() {
-        return if write_load_table().unwrap() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    if let Some(keys) = setting::<String>("LOAD") {
+        return if write_load_table(&keys).unwrap() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     let name = setting::<String>("MUTANT");
     let mutant = name.as_deref().and_then(Mutant::parse);

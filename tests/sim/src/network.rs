@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
 use futures::future::BoxFuture;
-use oncebox::dynamodb::{Item, Page, Query, Store, StoreError, WriteError};
+use oncebox::dynamodb::{CancelCode, CancelReason, Item, Page, Query, Store, StoreError, WriteError};
 
 use crate::conflicts::{is_hot, item_name, item_of};
+use crate::item_limit::{transaction_units, units, update_units};
 use crate::latency::{self, about};
 use crate::plan::{Failure, Target};
 use crate::world::{World, lock, pause};
@@ -57,10 +58,13 @@ impl Network {
     fn write(
         &self,
         item: String,
+        (units, is_update): (u64, bool),
         write: impl Future<Output = Result<(), WriteError>> + Send + 'static,
     ) -> BoxFuture<'static, Result<(), WriteError>> {
         let world = Arc::clone(&self.0);
         self.send(latency::WRITE, self.write_failure(std::slice::from_ref(&item)), async move {
+            let charged = lock(&world.write_units).charge(&[(&item, units, is_update)], world.now());
+            charged.map_err(|_| <WriteError as RequestError>::new(Failure::Throttles))?;
             lock(&world.transactions).check(&item)?;
             write.await
         })
@@ -100,6 +104,18 @@ impl Network {
     }
 }
 
+/// Bills a transaction, whether or not it is then cancelled, unless one of its items is throttled.
+fn charge(world: &World, actions: &[TransactWriteItem], items: &[String]) -> Result<(), WriteError> {
+    let writes = actions.iter().zip(items);
+    let writes: Vec<_> = writes
+        .map(|(action, item)| (item.as_str(), transaction_units(&world.tables, action), action.update.is_some()))
+        .collect();
+    lock(&world.write_units).charge(&writes, world.now()).map_err(|throttled| {
+        let code = |position| if position == throttled { CancelCode::ThrottlingError } else { CancelCode::None };
+        WriteError::Cancelled((0..actions.len()).map(code).map(CancelReason::new).collect())
+    })
+}
+
 impl Store for Network {
     fn transact<'a>(
         &'a self,
@@ -113,7 +129,7 @@ impl Store for Network {
         // A refusal takes as long as a commit.
         let held = if matches!(failure, Some(Failure::Refuses | Failure::Throttles)) { 0 } else { latency::ITEMS_HELD };
         self.send(latency::TRANSACTION - held, failure, async move {
-            let begun = lock(&world.transactions).begin(&items, &token);
+            let begun = charge(&world, &actions, &items).and_then(|()| lock(&world.transactions).begin(&items, &token));
             about(held).await;
             begun?;
             lock(&world.transactions).end(&items, &token);
@@ -128,12 +144,21 @@ impl Store for Network {
 
     fn put(&self, put: Put) -> BoxFuture<'_, Result<(), WriteError>> {
         let tables = self.0.tables.clone();
-        self.write(item_name(&put.table_name, &put.item), async move { tables.put(put).await })
+        self.write(
+            item_name(&put.table_name, &put.item),
+            (units(&put.item), false),
+            async move { tables.put(put).await },
+        )
     }
 
     fn update(&self, update: Update) -> BoxFuture<'_, Result<(), WriteError>> {
         let tables = self.0.tables.clone();
-        self.write(item_name(&update.table_name, &update.key), async move { tables.update(update).await })
+        let units = update_units(&tables, &update.table_name, &update.key);
+        self.write(
+            item_name(&update.table_name, &update.key),
+            (units, true),
+            async move { tables.update(update).await },
+        )
     }
 
     fn get<'a>(&'a self, table: &'a str, key: Item) -> BoxFuture<'a, Result<Option<Item>, StoreError>> {

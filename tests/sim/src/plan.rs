@@ -37,6 +37,10 @@ pub struct Plan {
     pub is_breaker_off: bool,
     /// The limit of calls that a process starts in a second.
     pub calls_per_second: Option<f64>,
+    /// How long a consumer with a `capacity` waits for a full batch.
+    pub batching_window: std::time::Duration,
+    /// Replaces the handler of [`Subscriber::Statement`].
+    pub writes: Option<crate::busy_handlers::Writes>,
     /// What goes wrong.
     pub faults: Vec<Fault>,
 }
@@ -46,7 +50,7 @@ pub struct Plan {
 pub struct Capacity {
     /// Its processes.
     pub instances: u64,
-    /// The largest batch. There is no batching window.
+    /// The largest batch.
     pub batch_size: usize,
 }
 

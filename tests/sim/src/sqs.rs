@@ -107,13 +107,18 @@ impl Queue {
         self.arrived.notify_one();
     }
 
+    /// Lets every message have been received this often more.
+    pub(crate) fn add_receives(&self, receives: u32) {
+        lock(&self.state).groups.values_mut().flatten().for_each(|message| message.receives += receives);
+    }
+
     /// Waits for messages, and then for more during `window`, and receives at most `size`.
     pub(crate) async fn receive(&self, world: &World, size: usize, window: Duration) -> Vec<Message> {
         loop {
             let next = lock(&self.state).ready.first().map(|(at, _)| *at);
             match next.map(|at| at.saturating_sub(self.now())) {
                 Some(0) => {
-                    tokio::time::sleep(window).await;
+                    let _ = tokio::time::timeout(window, self.until_ready(size)).await;
                     let batch = self.take(world, size);
                     if !batch.is_empty() {
                         return batch;
@@ -126,6 +131,13 @@ impl Queue {
                     let _ = tokio::time::timeout(wait, self.arrived.notified()).await;
                 }
             }
+        }
+    }
+
+    /// Waits until this many groups have a message.
+    async fn until_ready(&self, groups: usize) {
+        while lock(&self.state).ready.iter().nth(groups - 1).is_none_or(|(at, _)| *at > self.now()) {
+            self.arrived.notified().await;
         }
     }
 
@@ -256,7 +268,8 @@ impl State {
     }
 
     fn in_flight(&self, now: u64) -> usize {
-        self.groups.values().flatten().filter(|message| message.receives > 0 && message.visible_at > now).count()
+        let waiting = self.ready.range((now + 1, Arc::from(""))..).flat_map(|(_, group)| &self.groups[group]);
+        waiting.filter(|message| message.receives > 0 && message.visible_at > now).count()
     }
 }
 

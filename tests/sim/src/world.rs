@@ -18,6 +18,7 @@ use crate::conflicts::Transactions;
 use crate::deployments::Deployments;
 use crate::dry_runs::DryRun;
 use crate::handlers::shared_key;
+use crate::item_limit::WriteUnits;
 use crate::journal::Journal;
 use crate::mutants::Mutant;
 use crate::naive::NaiveState;
@@ -42,6 +43,7 @@ pub(crate) struct World {
     /// The tables. Only the audit reads them without the simulated network.
     pub(crate) tables: MemoryStore,
     pub(crate) transactions: Mutex<Transactions>,
+    pub(crate) write_units: Mutex<WriteUnits>,
     pub(crate) outbox_written: Notify,
     queues: BTreeMap<Subscriber, Queue>,
     pub(crate) provider: Mutex<Ledger>,
@@ -65,6 +67,7 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(plan: Plan, mutant: Option<Mutant>, keeps_journal: bool) -> Self {
         let tables = MemoryStore::new().table("orders", ["id"]).table("accounts", ["id"]).table("effects", ["id"]);
+        let tables = tables.table("totals", ["id"]);
         (1..=plan.accounts).for_each(|account| tables.put_item("effects", shared_key(&format!("a{account}"))));
         let random = |fault: &Fault| Mutex::new(Rng::with_seed(plan.seed ^ fault.number()));
         Self {
@@ -88,6 +91,7 @@ impl World {
             is_repaired: AtomicBool::new(false),
             deliveries: AtomicU64::new(0),
             transactions: Mutex::default(),
+            write_units: Mutex::default(),
             calls: AtomicU64::new(0),
             transactions_sent: AtomicU64::new(0),
             failures: AtomicU64::new(0),
@@ -112,6 +116,11 @@ impl World {
     /// Returns how many days published outbox rows are kept.
     pub(crate) fn keep_days(&self) -> u16 {
         u16::from(self.plan.seed.is_multiple_of(3) && self.mutant.is_none())
+    }
+
+    /// Returns whether billing and statement also count their effects in one item each, so that their events fold.
+    pub(crate) fn has_totals(&self) -> bool {
+        !self.plan.is_measured() && self.mutant.is_none() && self.plan.seed % 4 != 3
     }
 
     /// Returns the version of a function that starts now.

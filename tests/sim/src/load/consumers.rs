@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-use super::measurement::{Measurement, Size, ratio, world};
+use super::measurement::{BACKLOG_SECONDS, Measurement, Size, ratio, world};
 use crate::audit::since_start;
 use crate::events::{Fact, Poison};
 use crate::lambda;
@@ -25,10 +25,10 @@ const MINUTE: u64 = 60_000;
 const PATIENCE: u64 = 12 * 60 * MINUTE;
 
 /// All times are milliseconds since the start.
-struct Event {
-    account: String,
-    sequence: u64,
-    sent_at: u64,
+pub(super) struct Event {
+    pub(super) account: String,
+    pub(super) sequence: u64,
+    pub(super) sent_at: u64,
 }
 
 struct Run {
@@ -39,11 +39,12 @@ struct Run {
     transactions_per_event: f64,
 }
 
-/// Returns the longest wait of an event for another item, while every hundredth event goes to a throttled one.
-pub(super) async fn throttled_item(size: Size) -> Measurement {
+/// Returns the longest wait of an event for another item, while this part of the events goes to a throttled one.
+pub(super) async fn throttled_item(size: Size, percent: u64) -> Measurement {
     let (seconds, scale) = (size.length(30, 2), size.scale());
     let events = (0..seconds * 1000 * scale).map(|number| {
-        let account = if number % 100 == 0 { format!("a1.{}", number / 100 % scale) } else { skewed_account(scale) };
+        let account =
+            if number % (100 / percent) == 0 { format!("a1.{}", number / 100 % scale) } else { skewed_account(scale) };
         Event { account, sequence: number, sent_at: number / scale }
     });
     let fault = Fault { target: Target::HotItem, failure: Failure::Throttles, from: 0, until: seconds, share: 1.0 };
@@ -53,9 +54,9 @@ pub(super) async fn throttled_item(size: Size) -> Measurement {
 }
 
 /// Compares the rate of a backlog that failed once with that of a new one.
-pub(super) async fn recovery(size: Size) -> Measurement {
+pub(super) async fn recovery(size: Size, events: u64) -> Measurement {
     let backlog = || {
-        (0..size.length(4_000, 600) * size.scale()).map(|number| Event {
+        (0..size.length(events, 600) * size.scale()).map(|number| Event {
             account: format!("b{number}"),
             sequence: 1,
             sent_at: 0,
@@ -69,43 +70,74 @@ pub(super) async fn recovery(size: Size) -> Measurement {
     Measurement { errors: new.errors + failed.errors, ..failed.measurement(failed.per_second() / new.per_second()) }
 }
 
+/// Returns the rate of a backlog whose messages have failed this often, and are all due.
+pub(super) async fn failed_backlog(size: Size, failures: u64) -> Measurement {
+    // A little more than the consumer takes in a second.
+    let per_second = if failures == 0 { 8500 } else { 5500 };
+    let event = |number| Event { account: format!("b{number}"), sequence: 1, sent_at: 0 };
+    let events = (0..size.length(per_second * BACKLOG_SECONDS, 600)).map(event);
+    let run = consume_after(failures as u32, TRANSACTIONS, usual(size), Vec::new(), events).await;
+    let is_too_short = size == Size::Full && run.applied.last().unwrap().1 < BACKLOG_SECONDS * 1000;
+    Measurement { errors: run.errors + usize::from(is_too_short), ..run.measurement(run.per_second()) }
+}
+
+/// Returns the highest rate of an account, in steps of half an event a second, at which its ordered events are on time
+/// again ten minutes after an outage.
+pub(super) async fn ordered_rate(size: Size, outage_seconds: u64) -> Measurement {
+    let fault =
+        Fault { target: Target::DynamoDb, failure: Failure::Refuses, from: 10, until: 10 + outage_seconds, share: 1.0 };
+    let mut best = Measurement { figure: 0.0, calls_per_event: 0.0, errors: 0 };
+    for halves in size.length(1, 2)..=size.length(10, 2) {
+        let event = |number| Event { account: "b1".to_owned(), sequence: number + 1, sent_at: number * 2000 / halves };
+        let events = (0..(fault.until + size.length(600, 300)) * halves / 2).map(event);
+        let run = consume(ORDERED, usual(size), vec![fault], events).await;
+        best.errors += run.errors;
+        if run.applied.last().is_none_or(|(event, at)| at - event.sent_at > 5000) {
+            break;
+        }
+        best = Measurement { errors: best.errors, ..run.measurement(ratio(halves, 2)) };
+    }
+    best
+}
+
 /// Returns the minutes from the end of an outage until no ordered event is a minute late, for the slowest account.
-pub(super) async fn ordered_catch_up(size: Size) -> Measurement {
+pub(super) async fn ordered_catch_up(size: Size, minutes: u64) -> Measurement {
     let accounts = 10 * size.scale();
     let events = (0..size.length(120, 50) * accounts).map(|number| Event {
         account: format!("b{}", number % accounts),
         sequence: number / accounts + 1,
         sent_at: number * MINUTE / accounts,
     });
-    let fault = Fault { target: Target::DynamoDb, failure: Failure::Refuses, from: 300, until: 900, share: 1.0 };
+    let fault =
+        Fault { target: Target::DynamoDb, failure: Failure::Refuses, from: 300, until: 300 + 60 * minutes, share: 1.0 };
     let run = consume(ORDERED, usual(size), vec![fault], events).await;
     let (_, last_late) = run.applied.iter().rfind(|(event, at)| at - event.sent_at >= MINUTE).unwrap();
     run.measurement(ratio(last_late - fault.until * 1000, MINUTE))
 }
 
-/// Returns the minutes that 100 ordered events of an account take if they arrive shuffled, for the slowest account.
-pub(super) async fn shuffled_burst(size: Size) -> Measurement {
+/// Returns the minutes that ordered events of an account take if they arrive shuffled, for the slowest account.
+pub(super) async fn shuffled_burst(size: Size, events: u64) -> Measurement {
     let accounts = size.scale();
     let event =
         |number| Event { account: format!("b{}", number % accounts), sequence: number / accounts + 1, sent_at: 0 };
-    let mut events: Vec<_> = (0..100 * accounts).map(event).collect();
+    let mut events: Vec<_> = (0..events * accounts).map(event).collect();
     fastrand::shuffle(&mut events);
     let run = consume(ORDERED, usual(size), Vec::new(), events).await;
     run.measurement(ratio(run.applied.last().unwrap().1, MINUTE))
 }
 
-/// Returns the transactions per event if each instance has 64 events for the same item.
-pub(super) async fn hot_batch(size: Size) -> Measurement {
-    let capacity = Capacity { instances: size.scale(), batch_size: 64 };
-    let events = (0..64 * size.scale()).map(|sequence| Event { account: "a1".to_owned(), sequence, sent_at: 0 });
+/// Returns the transactions per event if one instance has a batch of events for the same item.
+pub(super) async fn hot_batch(_: Size, events: u64) -> Measurement {
+    let capacity = Capacity { instances: 1, batch_size: events as usize };
+    let events = (0..events).map(|sequence| Event { account: "a1".to_owned(), sequence, sent_at: 0 });
     let run = consume(TRANSACTIONS, capacity, Vec::new(), events).await;
     run.measurement(run.transactions_per_event)
 }
 
 /// Returns the most events that one item takes in a second, while all instances write to it.
-pub(super) async fn hot_item_limit(size: Size) -> Measurement {
-    let events = (0..200 * size.scale()).map(|sequence| Event { account: "a1".to_owned(), sequence, sent_at: 0 });
-    let run = consume(TRANSACTIONS, usual(size), Vec::new(), events).await;
+pub(super) async fn hot_item_limit(_: Size, instances: u64) -> Measurement {
+    let events = (0..200).map(|sequence| Event { account: "a1".to_owned(), sequence, sent_at: 0 });
+    let run = consume(TRANSACTIONS, Capacity { instances, batch_size: 10 }, Vec::new(), events).await;
     let seconds = run.applied.chunk_by(|(_, one), (_, next)| one / 1000 == next / 1000);
     run.measurement(seconds.map(<[_]>::len).max().unwrap() as f64)
 }
@@ -126,6 +158,17 @@ async fn consume(
     faults: Vec<Fault>,
     events: impl IntoIterator<Item = Event>,
 ) -> Run {
+    consume_after(0, subscriber, capacity, faults, events).await
+}
+
+/// Does the same with messages that have been received before.
+async fn consume_after(
+    receives: u32,
+    subscriber: Subscriber,
+    capacity: Capacity,
+    faults: Vec<Fault>,
+    events: impl IntoIterator<Item = Event>,
+) -> Run {
     let world = world(capacity, faults);
     let queue = world.queue(subscriber);
     let mapping = spawn_local(lambda::consume(Arc::clone(&world), subscriber));
@@ -137,6 +180,7 @@ async fn consume(
         queue.send(&event.body().into(), "", "", event.sent_at);
         open.insert(event.name(), event);
     }
+    queue.add_receives(receives);
     let (sent, end) = (open.len() as u64, world.now() + PATIENCE);
     while !queue.is_empty() && world.now() < end {
         sleep(Duration::from_secs(1)).await;
@@ -162,11 +206,11 @@ async fn consume(
 }
 
 impl Event {
-    fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         format!("{}-m{}", self.account, self.sequence)
     }
 
-    fn body(&self) -> String {
+    pub(super) fn body(&self) -> String {
         let fact = Fact { name: self.name(), account: self.account.clone(), cents: 100, poison: Poison::None };
         let body = json!({
             "specversion": "1.0", "id": fact.name, "source": "/sim", "type": "BalanceMoved", "subject": fact.account,

@@ -5,6 +5,9 @@ use std::sync::Arc;
 use crate::plan::{Capacity, Fault, Plan};
 use crate::world::World;
 
+/// How long a backlog lasts at least, so that its start and its end count for little.
+pub(super) const BACKLOG_SECONDS: u64 = 20;
+
 /// How large a run is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Size {

@@ -1,161 +1,122 @@
-//! What a failure costs under load, as a table for `docs/reliability.md`. One simulated event is one event.
+//! What a failure or a busy item costs under load, as a table and plots for `docs/`. One simulated event is one event.
 
+mod busy;
 mod consumers;
 mod measurement;
+mod plot;
 mod relays;
+mod scenarios;
 
-use std::{fmt, io};
+use std::sync::Mutex;
+use std::{fs, io, thread};
 
-use futures::future::LocalBoxFuture;
 use serde_json::{Map, Value, json};
 
 use self::measurement::{Measurement, Size};
+use self::scenarios::{CONTENTION, RECOVERY, Run, SCENARIOS, Scenario};
 use crate::page::write_table;
 use crate::run::in_virtual_time;
+use crate::world::lock;
 
 const HEAD: &str = "\
-| Key | Scenario | Result | Limit | Calls per event | At ten times the load |
-|---|---|--:|--:|--:|--:|
+| Key | Scenario | Range | Worst | Limit |
+|---|---|---|--:|--:|
 ";
 /// By which factor the calls per event can grow at ten times the load.
 const MAX_GROWTH: f64 = 1.1;
-
-struct Scenario {
-    key: &'static str,
-    description: &'static str,
-    limit: Limit,
-    /// Whether many instances write the same item at once, so that the calls per event depend on conflicts.
-    shares_item: bool,
-    run: fn(Size) -> LocalBoxFuture<'static, Measurement>,
-}
-
-#[derive(Clone, Copy)]
-enum Limit {
-    AtMost(f64),
-    AtLeast(f64),
-}
-
-const SCENARIOS: [Scenario; 8] = [
-    Scenario {
-        key: "healthy_wait_ms",
-        description: "Longest wait of the others, while 1 % of 1,000 events a second are throttled for 30 seconds",
-        limit: Limit::AtMost(1000.0),
-        shares_item: false,
-        run: |size| Box::pin(consumers::throttled_item(size)),
-    },
-    Scenario {
-        key: "recovery_ratio",
-        description: "Rate of a backlog of 4,000 that failed once, to that of a new one",
-        limit: Limit::AtLeast(0.6),
-        shares_item: false,
-        run: |size| Box::pin(consumers::recovery(size)),
-    },
-    Scenario {
-        key: "ordered_catch_up_minutes",
-        description: "`Upsert::next` with one event a minute, after 10 minutes of outage; the slowest of 10 items",
-        limit: Limit::AtMost(30.0),
-        shares_item: false,
-        run: |size| Box::pin(consumers::ordered_catch_up(size)),
-    },
-    Scenario {
-        key: "shuffled_burst_minutes",
-        description: "`Upsert::next` with 100 events of an item in random order",
-        limit: Limit::AtMost(30.0),
-        shares_item: true,
-        run: |size| Box::pin(consumers::shuffled_burst(size)),
-    },
-    Scenario {
-        key: "healthy_topic_ratio",
-        description: "Rate of a topic during 40 seconds in which another one hangs, to its usual rate",
-        limit: Limit::AtLeast(0.9),
-        shares_item: false,
-        run: |size| Box::pin(relays::hanging_topic(size)),
-    },
-    Scenario {
-        key: "hot_item_writes",
-        description: "Transactions per event, if one instance has 64 events for one item",
-        limit: Limit::AtMost(1.1),
-        shares_item: true,
-        run: |size| Box::pin(consumers::hot_batch(size)),
-    },
-    Scenario {
-        key: "hot_item_per_second",
-        description: "Most events that one item takes in a second from 20 instances",
-        limit: Limit::AtLeast(50.0),
-        shares_item: true,
-        run: |size| Box::pin(consumers::hot_item_limit(size)),
-    },
-    Scenario {
-        key: "sweeper_rows_per_second",
-        description: "Average over a backlog of 300,000 rows, with the pause between sweeps",
-        limit: Limit::AtLeast(4000.0),
-        shares_item: false,
-        run: |size| Box::pin(relays::sweeper_backlog(size)),
-    },
+/// The scenarios that have a plot, with its file and its title.
+const PLOTS: [(&str, &str, &str); 2] = [
+    (CONTENTION, "docs/busy-item.svg", "Events per second for one item, in batches of 10"),
+    (RECOVERY, "docs/recovery.svg", "Events per second of a backlog, on 20 instances"),
 ];
 
-/// Runs every scenario, writes the table into `docs/reliability.md`, and prints the figures as a line of JSON. Returns
-/// whether all are within their limits.
+/// Runs the scenarios with these keys, or all of them, and prints the figures as a line of JSON. All of them also write the
+/// table and the plots. Returns whether the figures are within their limits.
 ///
 /// # Errors
-/// Returns an error if the file cannot be written.
-pub fn write_load_table() -> io::Result<bool> {
+/// Returns an error if a file cannot be written.
+pub fn write_load_table(keys: &str) -> io::Result<bool> {
+    let is_chosen = |scenario: &&Scenario| keys.split(',').any(|key| key == scenario.key);
+    let is_whole = !SCENARIOS.iter().any(|scenario| is_chosen(&scenario));
+    let chosen: Vec<_> = SCENARIOS.iter().filter(|scenario| is_whole || is_chosen(scenario)).collect();
+    let mut results = measure_all(chosen.iter().flat_map(|scenario| scenario.runs()).collect()).into_iter();
+
     let (mut table, mut figures, mut is_good) = (HEAD.to_owned(), Map::new(), true);
-    for scenario in &SCENARIOS {
-        let Scenario { key, description, limit, .. } = scenario;
-        let [full, short, tenfold] = [Size::Full, Size::Short, Size::Tenfold].map(|size| scenario.measure(size));
-        let (calls, tenfold_calls) = (short.calls_per_event, tenfold.calls_per_event);
-        let figure = if full.figure < 100.0 { (full.figure * 100.0).round() / 100.0 } else { full.figure.round() };
-        eprintln!("{key}: {figure}");
+    for scenario in chosen {
+        let Scenario { key, description, range: (points, unit), limit, .. } = scenario;
+        let own: Vec<_> = results.by_ref().take(scenario.runs().len()).collect();
+        let (full, scaled) = own.split_at(points.len() * scenario.series.len());
+        let series: Vec<Vec<_>> =
+            full.chunks(points.len()).map(|runs| runs.iter().map(|run| run.figure).collect()).collect();
+        let grows = matches!(scaled, [short, tenfold] if tenfold.calls_per_event >= short.calls_per_event * MAX_GROWTH);
+        eprintln!("{key} at {points:?} {unit}: {series:.2?}");
         for (holds, problem) in [
-            (limit.allows(full.figure), "the result misses its limit"),
-            (full.errors + short.errors + tenfold.errors == 0, "events were lost, repeated or reordered"),
-            (scenario.shares_item || tenfold_calls < calls * MAX_GROWTH, "the calls per event grow with the load"),
+            (limit.allows(&series), "the result misses its limit"),
+            (
+                own.iter().all(|run| run.errors == 0),
+                "events were lost, repeated or reordered, or the backlog was too short",
+            ),
+            (!grows, "the calls per event grow with the load"),
         ] {
             if !holds {
                 eprintln!("{key} FAILS: {problem}");
                 is_good = false;
             }
         }
-        table += &format!("| `{key}` | {description} | {figure} | {limit} | {calls:.2} | {tenfold_calls:.2} |\n");
+        let worst = limit.worst(&series);
+        let figure = if worst < 100.0 { (worst * 100.0).round() / 100.0 } else { worst.round() };
+        let (least, most) = (points.iter().min().unwrap(), points.iter().max().unwrap());
+        table += &format!("| `{key}` | {description} | {least} to {most} {unit} | {figure} | {limit} |\n");
         figures.insert((*key).to_owned(), json!(figure));
+        if let Some((_, file, title)) = PLOTS.iter().find(|(plotted, ..)| is_whole && plotted == key) {
+            let lines: Vec<_> = scenario.series.iter().map(|(name, _)| *name).zip(series).collect();
+            fs::write(file, plot::lines(title, points, unit, &lines))?;
+        }
     }
-    write_table("load", &table)?;
+    if is_whole {
+        write_table("load", &table)?;
+    }
     println!("{}", Value::from(figures));
     Ok(is_good)
 }
 
-/// Runs the short version of a scenario, and returns its figure.
+/// Runs the short version of a scenario at its usual point, and returns the figure of its first series.
 ///
 /// # Panics
 /// Panics if no scenario has this key, or if an event was lost, repeated or reordered.
 #[must_use]
 pub fn short_load_figure(key: &str) -> f64 {
-    let measurement = SCENARIOS.iter().find(|scenario| scenario.key == key).unwrap().measure(Size::Short);
+    let scenario = SCENARIOS.iter().find(|scenario| scenario.key == key).unwrap();
+    let measurement = in_virtual_time(1, scenario.series[0].1(Size::Short, scenario.range.0[0]));
     assert_eq!(measurement.errors, 0, "{key}");
     measurement.figure
 }
 
 impl Scenario {
-    fn measure(&self, size: Size) -> Measurement {
-        in_virtual_time(1, (self.run)(size))
+    /// Returns every point of every series, and then the two runs that compare the calls per event.
+    fn runs(&self) -> Vec<(Run, Size, u64)> {
+        let points = self.range.0;
+        let full = self.series.iter().flat_map(|(_, run)| points.iter().map(|point| (*run, Size::Full, *point)));
+        let scaled = [Size::Short, Size::Tenfold].map(|size| (self.series[0].1, size, points[0]));
+        full.chain(scaled.into_iter().filter(|_| self.scales)).collect()
     }
 }
 
-impl Limit {
-    fn allows(self, figure: f64) -> bool {
-        match self {
-            Self::AtMost(limit) => figure <= limit,
-            Self::AtLeast(limit) => figure >= limit,
+/// Measures on all cores, and returns the results in the order of the runs.
+fn measure_all(runs: Vec<(Run, Size, u64)>) -> Vec<Measurement> {
+    let (waiting, results) = (Mutex::new(runs.into_iter().enumerate()), Mutex::new(Vec::new()));
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(|| {
+                let next = || lock(&waiting).next();
+                while let Some((position, (run, size, point))) = next() {
+                    let measurement = in_virtual_time(1, run(size, point));
+                    lock(&results).push((position, measurement));
+                }
+            });
         }
-    }
-}
-
-impl fmt::Display for Limit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::AtMost(limit) => write!(f, "≤ {limit}"),
-            Self::AtLeast(limit) => write!(f, "≥ {limit}"),
-        }
-    }
+    });
+    let mut results = results.into_inner().unwrap();
+    results.sort_by_key(|(position, _)| *position);
+    results.into_iter().map(|(_, measurement)| measurement).collect()
 }

@@ -32,8 +32,8 @@ struct System {
 }
 
 /// Compares the rate of a topic while another one hangs with its usual rate. The time to notice the failure is included.
-pub(super) async fn hanging_topic(size: Size) -> Measurement {
-    let seconds = size.length(40, 3);
+pub(super) async fn hanging_topic(size: Size, seconds: u64) -> Measurement {
+    let seconds = size.length(seconds, 3);
     let fault =
         Fault { target: Target::Topic(Topic::Billed), failure: Failure::Hangs, from: 0, until: seconds, share: 1.0 };
     let usual = System::new(Vec::new()).relay(1, size.length(5, 1)).await;
@@ -43,9 +43,9 @@ pub(super) async fn hanging_topic(size: Size) -> Measurement {
 }
 
 /// Returns the rows per second of the sweeper, including the half of each minute in which it does not run.
-pub(super) async fn sweeper_backlog(size: Size) -> Measurement {
+pub(super) async fn sweeper_backlog(size: Size, rows: u64) -> Measurement {
     let system = System::new(Vec::new());
-    for _ in 0..size.length(300_000, 3_000) * size.scale() {
+    for _ in 0..size.length(rows, 3_000) * size.scale() {
         system.add_row("Account");
     }
     sleep(10 * SWEEP_INTERVAL).await;

@@ -1,0 +1,78 @@
+//! The write units of requests, and DynamoDB's limit for one item ("Partitions and data distribution").
+
+use std::collections::HashMap;
+
+use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
+use oncebox::dynamodb::Item;
+use oncebox_testing::MemoryStore;
+
+/// The write units that one item takes in a second, and at once after a quiet second.
+const UNITS_PER_SECOND: u64 = 1000;
+const BYTES_PER_UNIT: usize = 1024;
+
+#[derive(Debug, Default)]
+pub(crate) struct WriteUnits {
+    /// All units so far, including those of cancelled transactions.
+    pub(crate) billed: u64,
+    /// The time until which each updated item has used its units, in milliseconds.
+    used_until: HashMap<String, u64>,
+}
+
+impl WriteUnits {
+    /// Bills a request, or returns the position of an item that has no units left. Only updates are limited, because
+    /// no scenario puts one item often.
+    pub(crate) fn charge(&mut self, writes: &[(&str, u64, bool)], now: u64) -> Result<(), usize> {
+        let until = |used: &HashMap<String, u64>, item: &str, units: u64| {
+            used.get(item).map_or(now, |until| now.max(*until)) + units * 1000 / UNITS_PER_SECOND
+        };
+        let is_throttled = |(item, units, is_update): &(&str, u64, bool)| {
+            *is_update && until(&self.used_until, item, *units) > now + 1000
+        };
+        if let Some(position) = writes.iter().position(is_throttled) {
+            return Err(position);
+        }
+        for (item, units, is_update) in writes {
+            self.billed += units;
+            if *is_update {
+                self.used_until.insert((*item).to_owned(), until(&self.used_until, item, *units));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the units of an action in a transaction, which are twice those of a single write.
+pub(crate) fn transaction_units(tables: &MemoryStore, action: &TransactWriteItem) -> u64 {
+    2 * match (action.put(), action.update()) {
+        (Some(put), _) => units(put.item()),
+        (_, Some(update)) => update_units(tables, update.table_name(), update.key()),
+        _ => 1,
+    }
+}
+
+/// An update costs as much as its whole item.
+pub(crate) fn update_units(tables: &MemoryStore, table: &str, key: &Item) -> u64 {
+    let id = key.get("id").and_then(|id| id.as_s().ok());
+    id.and_then(|id| tables.item(table, [id])).map_or(1, |item| units(&item))
+}
+
+pub(crate) fn units(item: &Item) -> u64 {
+    item_bytes(item).div_ceil(BYTES_PER_UNIT).max(1) as u64
+}
+
+fn item_bytes(item: &Item) -> usize {
+    item.iter().map(|(name, value)| name.len() + value_bytes(value)).sum()
+}
+
+fn value_bytes(value: &AttributeValue) -> usize {
+    match value {
+        AttributeValue::S(text) => text.len(),
+        AttributeValue::N(number) => number.len() / 2 + 2,
+        AttributeValue::B(bytes) => bytes.as_ref().len(),
+        AttributeValue::Ss(texts) => texts.iter().map(String::len).sum(),
+        AttributeValue::Bs(values) => values.iter().map(|bytes| bytes.as_ref().len()).sum(),
+        AttributeValue::L(values) => 3 + values.iter().map(|value| value_bytes(value) + 1).sum::<usize>(),
+        AttributeValue::M(values) => 3 + item_bytes(values) + values.len(),
+        _ => 1,
+    }
+}

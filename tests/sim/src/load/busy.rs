@@ -1,0 +1,164 @@
+//! Many events for one item.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use oncebox_testing::{item, number, text};
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+
+use super::consumers::Event;
+use super::measurement::{BACKLOG_SECONDS, Measurement, Size, ratio};
+use crate::audit::since_start;
+use crate::busy_handlers::Writes;
+use crate::lambda;
+use crate::plan::{Capacity, Plan};
+use crate::topology::Subscriber;
+use crate::world::{World, lock};
+
+const SUBSCRIBER: Subscriber = Subscriber::Statement;
+const BUSY: &str = "busy";
+/// How long the queue can take to drain, in milliseconds.
+const PATIENCE: u64 = 12 * 3_600_000;
+
+/// A consumer and its events.
+#[derive(Debug, Clone, Copy)]
+struct Load {
+    writes: Writes,
+    instances: u64,
+    batch_size: usize,
+    window: Duration,
+    events: u64,
+    /// At which rate the events arrive, at random times. Without it, they are a backlog.
+    per_second: Option<u64>,
+    /// How many of a hundred events name the busy item.
+    busy_percent: u64,
+    /// Whether the run ends soon after the last event has arrived, with the busy ones that are left in the queue.
+    ends_early: bool,
+}
+
+#[derive(Debug)]
+struct Outcome {
+    /// Until the last event.
+    seconds: f64,
+    per_second: f64,
+    /// The longest time from the arrival of an event for another item to its effect.
+    others_wait_ms: u64,
+    write_units_per_event: f64,
+    calls_per_event: f64,
+    errors: usize,
+}
+
+/// Returns the events per second until the last one of a backlog.
+pub(super) async fn rate(writes: Writes, size: Size, instances: u64, batch_size: usize) -> Measurement {
+    // A little more than the item takes in a second.
+    let per_second = match writes {
+        Writes::Typed => 72 * (batch_size as u64).min(50),
+        Writes::Sale => 2000,
+        Writes::Sdk => 75,
+        Writes::ReadThenSet => 40,
+    };
+    let outcome =
+        Load::backlog(writes, instances, batch_size, per_second * size.length(BACKLOG_SECONDS, 2)).run().await;
+    let is_too_short = size == Size::Full && outcome.seconds < BACKLOG_SECONDS as f64;
+    Measurement { errors: outcome.errors + usize::from(is_too_short), ..outcome.measurement(outcome.per_second) }
+}
+
+/// Returns the write units for each addition, at this rate of arrivals.
+pub(super) async fn write_units(size: Size, per_second: u64) -> Measurement {
+    let load = Load::backlog(Writes::Typed, 20, 100, per_second * size.length(BACKLOG_SECONDS, 1));
+    let outcome = Load { window: Duration::from_secs(1), per_second: Some(per_second), ..load }.run().await;
+    outcome.measurement(outcome.write_units_per_event)
+}
+
+/// Returns the longest wait of an event for another item, while this part of the events names the busy one.
+pub(super) async fn beside(writes: Writes, size: Size, busy_percent: u64) -> Measurement {
+    let load = Load::backlog(writes, 20, 10, 1000 * size.length(60, 1));
+    let outcome = Load { per_second: Some(1000), busy_percent, ends_early: true, ..load }.run().await;
+    outcome.measurement(outcome.others_wait_ms as f64)
+}
+
+impl Outcome {
+    fn measurement(&self, figure: f64) -> Measurement {
+        Measurement { figure, calls_per_event: self.calls_per_event, errors: self.errors }
+    }
+}
+
+impl Load {
+    fn backlog(writes: Writes, instances: u64, batch_size: usize, events: u64) -> Self {
+        let window = Duration::ZERO;
+        Self { writes, instances, batch_size, window, events, per_second: None, busy_percent: 100, ends_early: false }
+    }
+
+    async fn run(self) -> Outcome {
+        let capacity = Some(Capacity { instances: self.instances, batch_size: self.batch_size });
+        let plan = Plan { capacity, batching_window: self.window, writes: Some(self.writes), ..Plan::default() };
+        let world = Arc::new(World::new(plan, None, false));
+        if self.writes == Writes::Sale {
+            world.tables.put_item("effects", item([("id", text(BUSY)), ("n", number(self.stock()))]));
+        }
+        let queue = world.queue(SUBSCRIBER);
+        let mapping = spawn_local(lambda::consume(Arc::clone(&world), SUBSCRIBER));
+        let (mut open, mut time) = (HashMap::new(), 0.0);
+        for sequence in 0..self.events {
+            time += self.per_second.map_or(0.0, |rate| -(1.0 - fastrand::f64()).ln() * 1000.0 / rate as f64);
+            let account =
+                if fastrand::u64(..100) < self.busy_percent { BUSY.to_owned() } else { format!("b{sequence}") };
+            let event = Event { account, sequence, sent_at: time as u64 };
+            if event.sent_at > world.now() {
+                sleep(Duration::from_millis(event.sent_at - world.now())).await;
+            }
+            queue.send(&event.body().into(), "", "", event.sent_at);
+            open.insert(event.name(), event);
+        }
+        let end = world.now() + if self.ends_early { 5_000 } else { PATIENCE };
+        while !queue.is_empty() && world.now() < end {
+            sleep(Duration::from_secs(1)).await;
+        }
+        mapping.abort();
+        self.audit(&world, open)
+    }
+
+    /// The stock of a sale lasts for nine tenths of its events.
+    fn stock(self) -> u64 {
+        self.events * 9 / 10
+    }
+
+    fn audit(self, world: &World, mut open: HashMap<String, Event>) -> Outcome {
+        let (mut errors, mut busy, mut last, mut others_wait_ms) = (0, 0, 0, 0);
+        for record in world.tables.stream("inbox") {
+            let row = record.new_image.unwrap();
+            let Some(event) = open.remove(row["pk"].as_s().unwrap().rsplit('#').next().unwrap()) else {
+                errors += 1;
+                continue;
+            };
+            last = since_start(world, record.written_at);
+            if event.account == BUSY {
+                busy += 1;
+            } else {
+                others_wait_ms = others_wait_ms.max(last - event.sent_at);
+            }
+        }
+        errors += open.values().filter(|event| !self.ends_early || event.account != BUSY).count();
+        let n = world.tables.item("effects", [BUSY]).map_or(number(0), |item| item["n"].clone());
+        if self.writes == Writes::Sale {
+            // Every sale comes before the first "sold out", and there are as many as the stock had.
+            let rows = world.tables.stream("outbox").into_iter().map(|record| record.new_image.unwrap());
+            let is_sold: Vec<_> = rows.map(|row| row["event_type"] == text("OrderBilled")).collect();
+            let expected = (0..self.events).map(|position| position < self.stock());
+            errors += usize::from(n != number(0) || !is_sold.into_iter().eq(expected));
+        } else {
+            errors += usize::from(n != number(busy));
+        }
+        Outcome {
+            seconds: ratio(last, 1000),
+            per_second: ratio(self.events * 1000, last),
+            others_wait_ms,
+            write_units_per_event: ratio(lock(&world.write_units).billed, self.events),
+            calls_per_event: ratio(world.calls.load(Ordering::Relaxed), self.events),
+            errors,
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! The scenarios, each with its range and its limit.
+
+use std::fmt;
+
+use futures::future::LocalBoxFuture;
+
+use super::measurement::{Measurement, Size};
+use super::{busy, consumers, relays};
+use crate::busy_handlers::Writes;
+
+pub(super) type Run = fn(Size, u64) -> LocalBoxFuture<'static, Measurement>;
+
+pub(super) struct Scenario {
+    pub(super) key: &'static str,
+    pub(super) description: &'static str,
+    /// The variants, each of which runs at every point.
+    pub(super) series: &'static [(&'static str, Run)],
+    /// The values of a parameter, and its name. The first is the usual one.
+    pub(super) range: (&'static [u64], &'static str),
+    pub(super) limit: Limit,
+    /// Whether the calls per event must stay the same at ten times the load.
+    pub(super) scales: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Limit {
+    AtMost(f64),
+    AtLeast(f64),
+    /// For the ratio of each point to the first one. The first point of the first series must reach `baseline`.
+    Ratio {
+        at_least: f64,
+        baseline: f64,
+    },
+}
+
+macro_rules! series {
+    ($($name:literal => $run:expr),+) => {
+        &[$(($name, |size, point| Box::pin($run(size, point)))),+]
+    };
+}
+
+pub(super) const CONTENTION: &str = "worst_contention_ratio";
+pub(super) const RECOVERY: &str = "worst_recovery_ratio";
+
+pub(super) const SCENARIOS: [Scenario; 16] = [
+    Scenario {
+        key: RECOVERY,
+        description: "Rate of a backlog that has failed before, to that of a new one",
+        series: series!("backlog" => consumers::failed_backlog),
+        range: (&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12], "failures"),
+        limit: Limit::Ratio { at_least: 0.5, baseline: 8000.0 },
+        scales: false,
+    },
+    Scenario {
+        key: "folded_per_second_10",
+        description: "Typed additions to one item, in batches of 10",
+        series: series!("" => |size, instances| busy::rate(Writes::Typed, size, instances, 10)),
+        range: (&[20, 5, 50], "instances"),
+        limit: Limit::AtLeast(400.0),
+        scales: false,
+    },
+    Scenario {
+        key: "folded_per_second_100",
+        description: "The same in batches of 100",
+        series: series!("" => |size, instances| busy::rate(Writes::Typed, size, instances, 100)),
+        range: (&[20, 5, 50], "instances"),
+        limit: Limit::AtLeast(2000.0),
+        scales: false,
+    },
+    Scenario {
+        key: "sale_per_second",
+        description: "Read the stock, take with a floor and emit, in batches of 100. The stock lasts for nine tenths.",
+        series: series!("" => |size, instances| busy::rate(Writes::Sale, size, instances, 100)),
+        range: (&[20, 50], "instances"),
+        limit: Limit::AtLeast(600.0),
+        scales: false,
+    },
+    Scenario {
+        key: "folded_write_units",
+        description: "Billed for each addition, in batches of 100 with a window of 1 s, with cancelled transactions",
+        series: series!("" => busy::write_units),
+        range: (&[1000, 10, 100], "events/s"),
+        limit: Limit::AtMost(3.0),
+        scales: false,
+    },
+    Scenario {
+        key: CONTENTION,
+        description: "Rate of one item in batches of 10, to that with one instance; typed and SDK updates, and read then set",
+        series: series!(
+            "SDK update" => |size, instances| busy::rate(Writes::Sdk, size, instances, 10),
+            "typed addition" => |size, instances| busy::rate(Writes::Typed, size, instances, 10),
+            "read, then set" => |size, instances| busy::rate(Writes::ReadThenSet, size, instances, 10)
+        ),
+        range: (&[1, 2, 5, 20, 50, 200], "instances"),
+        limit: Limit::Ratio { at_least: 0.4, baseline: 60.0 },
+        scales: false,
+    },
+    Scenario {
+        key: "beside_busy_wait_ms",
+        description: "Longest wait of the others, while a part of 1,000 events/s goes to one item for a minute; typed and SDK updates",
+        series: series!(
+            "typed addition" => |size, percent| busy::beside(Writes::Typed, size, percent),
+            "SDK update" => |size, percent| busy::beside(Writes::Sdk, size, percent)
+        ),
+        range: (&[30, 60], "%"),
+        limit: Limit::AtMost(2000.0),
+        scales: false,
+    },
+    Scenario {
+        key: "ordered_events_per_second",
+        description: "Highest rate of one entity at which `Upsert::next` catches up within 10 minutes",
+        series: series!("" => consumers::ordered_rate),
+        range: (&[30, 5, 60], "s of outage"),
+        limit: Limit::AtLeast(1.0),
+        scales: false,
+    },
+    Scenario {
+        key: "healthy_wait_ms",
+        description: "Longest wait of the others, while a part of 1,000 events/s is throttled for 30 seconds",
+        series: series!("" => consumers::throttled_item),
+        range: (&[1, 5], "%"),
+        limit: Limit::AtMost(1000.0),
+        scales: true,
+    },
+    Scenario {
+        key: "recovery_ratio",
+        description: "Rate of a backlog after a short outage, with its retry delays, to that of a new one",
+        series: series!("" => consumers::recovery),
+        range: (&[4000, 8000], "events"),
+        limit: Limit::AtLeast(0.6),
+        scales: true,
+    },
+    Scenario {
+        key: "ordered_catch_up_minutes",
+        description: "`Upsert::next` with one event a minute; the slowest of 10 items",
+        series: series!("" => consumers::ordered_catch_up),
+        range: (&[10, 3, 30], "minutes of outage"),
+        limit: Limit::AtMost(30.0),
+        scales: true,
+    },
+    Scenario {
+        key: "shuffled_burst_minutes",
+        description: "`Upsert::next` with the events of an item in random order",
+        series: series!("" => consumers::shuffled_burst),
+        range: (&[100, 10, 1000], "events"),
+        limit: Limit::AtMost(30.0),
+        scales: false,
+    },
+    Scenario {
+        key: "healthy_topic_ratio",
+        description: "Rate of a topic while another one hangs, to its usual rate",
+        series: series!("" => relays::hanging_topic),
+        range: (&[40, 60], "s"),
+        limit: Limit::AtLeast(0.9),
+        scales: true,
+    },
+    Scenario {
+        key: "hot_item_writes",
+        description: "Transactions per event, if one instance has a batch of SDK updates for one item",
+        series: series!("" => consumers::hot_batch),
+        range: (&[64, 10, 200], "events"),
+        limit: Limit::AtMost(1.1),
+        scales: false,
+    },
+    Scenario {
+        key: "hot_item_per_second",
+        description: "Most SDK updates that one item takes in a second",
+        series: series!("" => consumers::hot_item_limit),
+        range: (&[20, 1, 200], "instances"),
+        limit: Limit::AtLeast(50.0),
+        scales: false,
+    },
+    Scenario {
+        key: "sweeper_rows_per_second",
+        description: "Average over a backlog, with the pause between sweeps",
+        series: series!("" => relays::sweeper_backlog),
+        range: (&[300_000, 100_000], "rows"),
+        limit: Limit::AtLeast(4000.0),
+        scales: true,
+    },
+];
+
+impl Limit {
+    /// Returns the figure that counts, from those of each series.
+    pub(super) fn worst(self, series: &[Vec<f64>]) -> f64 {
+        let all = series.iter().flatten().copied();
+        match self {
+            Self::AtMost(_) => all.fold(f64::MIN, f64::max),
+            Self::AtLeast(_) => all.fold(f64::MAX, f64::min),
+            Self::Ratio { .. } => {
+                let ratios = series.iter().flat_map(|points| points[1..].iter().map(|figure| figure / points[0]));
+                ratios.fold(f64::MAX, f64::min)
+            }
+        }
+    }
+
+    pub(super) fn allows(self, series: &[Vec<f64>]) -> bool {
+        match self {
+            Self::AtMost(limit) => self.worst(series) <= limit,
+            Self::AtLeast(limit) => self.worst(series) >= limit,
+            Self::Ratio { at_least, baseline } => self.worst(series) >= at_least && series[0][0] >= baseline,
+        }
+    }
+}
+
+impl fmt::Display for Limit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::AtMost(limit) => write!(f, "≤ {limit}"),
+            Self::AtLeast(limit) | Self::Ratio { at_least: limit, .. } => write!(f, "≥ {limit}"),
+        }
+    }
+}
