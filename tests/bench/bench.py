@@ -26,9 +26,10 @@ import bootstrap  # noqa: E402  (it is found through the line above)
 FUNCTIONS = {"consumer": "billing", "relay": "outbox-relay"}
 SAMPLES = {"consumer": "sqs-order-placed.json", "relay": "stream-insert.json"}
 # How much CPU oncebox should need at most, relative to hand-written Rust.
-LIMITS = {"consumer": 1.15, "relay": 1.1}
-# The function, events per invocation, and whether they have failed once before.
-BATCHES = (("consumer", 10, False), ("consumer", 100, False), ("consumer", 1000, False), ("consumer", 10, True), ("relay", 100, False))
+LIMITS = {"consumer": 1.15, "one item": 0.5, "relay": 1.1}
+# The function, events per invocation, and whether they have failed once before or all change one item.
+BATCHES = (("consumer", 10, ""), ("consumer", 100, ""), ("consumer", 1000, ""), ("consumer", 10, "redelivered"),
+           ("consumer", 100, "one item"), ("relay", 100, ""))
 LATENCY_MS = 5
 # A batch with the milliseconds per AWS call. The largest one shows only rate and memory.
 WORKS = [(*batch, latency) for latency in (0, LATENCY_MS) for batch in BATCHES if latency or batch[1] < 1000]
@@ -112,8 +113,9 @@ def git(*arguments: object) -> str:
 
 def measure(programs: list[tuple[Path, dict]], work: tuple, seconds: float) -> list[dict[str, float]]:
     """Runs these contestants in turns and returns the figures of each."""
-    kind, batch, redelivered, latency = work
-    options = {"contestants": [], "batch": batch, "redelivered": redelivered, "latency_ms": latency, "seconds": seconds}
+    kind, batch, variant, latency = work
+    options = {"contestants": [], "batch": batch, "redelivered": variant == "redelivered", "one_item": variant == "one item",
+               "latency_ms": latency, "seconds": seconds}
     with tempfile.TemporaryDirectory() as folder:
         for place, (samples, commands) in enumerate(programs):
             program, *arguments = commands[kind]
@@ -134,10 +136,10 @@ def report(runs: dict, reference: str) -> tuple[str, dict[str, dict[str, float]]
     lines = ["| Events per invocation | Contestant | CPU µs/event | CPU ratio | Half of the rounds | Events/s "
              f"| Events/s at {LATENCY_MS} ms per call | Calls/event | Peak MiB | First event ms |", "|---|---|" + "--:|" * 8]
     medians = {}
-    for kind, batch, redelivered in BATCHES:
-        title = f"{kind}, {batch}" + ", redelivered" * redelivered
-        fast = runs.get((kind, batch, redelivered, 0), {})
-        for name, slow in runs[kind, batch, redelivered, LATENCY_MS].items():
+    for kind, batch, variant in BATCHES:
+        title = f"{kind}, {batch}" + (variant and f", {variant}")
+        fast = runs.get((kind, batch, variant, 0), {})
+        for name, slow in runs[kind, batch, variant, LATENCY_MS].items():
             figures = fast.get(name, slow)
             cpu, rate, calls, peak, first = (median(one[key] for one in figures) for key in figures[0])
             ratio, half = "1", ""

@@ -44,6 +44,7 @@ impl Contestant {
     pub(crate) fn start(program: &Program, options: &Options) -> Result<Self, Box<dyn Error>> {
         let sample = Sample::read(&program.sample)?;
         let sample = if options.redelivered { sample.redelivered()? } else { sample };
+        let sample = if options.one_item { sample.for_one_account()? } else { sample };
         let (work, aws_calls) = (Arc::<Mutex<Work>>::default(), Arc::<AtomicU32>::default());
         let (sender, runtime_calls) = mpsc::channel();
         let latency = Duration::from_millis(options.latency_ms);

@@ -29,6 +29,9 @@ struct Options {
     /// Whether every message has failed once before.
     #[serde(default)]
     redelivered: bool,
+    /// Whether all events charge the same account.
+    #[serde(default)]
+    one_item: bool,
     /// Duration of every AWS call.
     latency_ms: u64,
     /// Time that each contestant is measured for, after a fifth of it to warm up.

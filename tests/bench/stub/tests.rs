@@ -17,13 +17,18 @@ fn path(sample: &str) -> PathBuf {
 fn the_functions_do_the_work() {
     // This test is in target/debug/examples.
     let folder = std::env::current_exe().unwrap().parent().unwrap().with_file_name("");
-    for (function, sample, redelivered) in
-        [("billing", CONSUMER, false), ("billing", CONSUMER, true), ("outbox-relay", RELAY, false)]
-    {
+    for (function, sample, redelivered, one_item) in [
+        ("billing", CONSUMER, false, false),
+        ("billing", CONSUMER, true, false),
+        ("billing", CONSUMER, false, true),
+        ("outbox-relay", RELAY, false, false),
+    ] {
         let command = vec![folder.join(function).to_str().unwrap().to_owned()];
         let contestants = vec![Program { command, sample: path(sample) }];
-        let figures = run(&Options { contestants, batch: 30, redelivered, latency_ms: 0, seconds: 0.1 }).unwrap();
+        let figures =
+            run(&Options { contestants, batch: 30, redelivered, one_item, latency_ms: 0, seconds: 0.1 }).unwrap();
         assert!(figures[0].calls_per_event > 0.0 && figures[0].peak_mib > 1.0, "{figures:?}");
+        assert!(!one_item || figures[0].calls_per_event < 0.2, "the additions were not folded: {figures:?}");
     }
 }
 

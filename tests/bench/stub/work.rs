@@ -48,6 +48,13 @@ impl Sample {
         Ok(Self { record: record.to_string(), ..self })
     }
 
+    /// Lets all events charge the same account.
+    pub(crate) fn for_one_account(mut self) -> serde_json::Result<Self> {
+        let event = event(&serde_json::from_str(&self.record)?)?;
+        self.ids.retain(|id| event["data"]["account_id"] != *id);
+        Ok(self)
+    }
+
     /// Returns the record with new ids: a number replaces their first 8 characters.
     fn copy(&mut self) -> String {
         self.copies += 1;
@@ -82,8 +89,8 @@ fn event(record: &Value) -> serde_json::Result<Value> {
 /// What the contestant still has to do.
 #[derive(Debug, Default)]
 pub(crate) struct Work {
-    /// Amounts by account.
-    charges: HashMap<String, i64>,
+    /// By account, the amount of each of its events, and their number.
+    charges: HashMap<String, (i64, i32)>,
     /// Keys of outbox rows by the text of their event.
     messages: HashMap<String, Value>,
     /// Keys of published rows.
@@ -104,7 +111,7 @@ impl Work {
         } else {
             let data = &event(&record)?["data"];
             let account = data["account_id"].as_str().unwrap_or_default().to_owned();
-            self.charges.insert(account, data["amount_cents"].as_i64().unwrap_or_default());
+            self.charges.entry(account).or_insert((data["amount_cents"].as_i64().unwrap_or_default(), 0)).1 += 1;
         }
         Ok(text)
     }
@@ -174,15 +181,20 @@ impl Work {
         }
         let mut keys = write["Key"].as_object().into_iter().flat_map(|key| key.values());
         let account = keys.find_map(|value| value["S"].as_str()).unwrap_or_default();
-        let Some(amount) = self.charges.remove(account) else {
+        let Some((amount, events)) = self.charges.remove(account) else {
             return Err(format!("it charged {account:?} twice or for no event"));
         };
-        let delta = Value::from((-amount).to_string());
-        let mut values = write["ExpressionAttributeValues"].as_object().into_iter().flat_map(|all| all.values());
-        if !values.any(|value| value["N"] == delta) {
+        // One write can have the sum of several events.
+        let values = write["ExpressionAttributeValues"].as_object().into_iter().flat_map(|all| all.values());
+        let mut numbers = values.filter_map(|value| value["N"].as_str()?.parse::<i64>().ok());
+        let Some(charged) = numbers.find_map(|number| (1..=events).find(|count| number == -amount * i64::from(*count)))
+        else {
             return Err(format!("it did not charge {amount} to {account}: {write}"));
+        };
+        if charged < events {
+            self.charges.insert(account.to_owned(), (amount, events - charged));
         }
-        self.unrecorded += 1;
+        self.unrecorded += charged;
         Ok(())
     }
 
