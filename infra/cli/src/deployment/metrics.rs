@@ -28,6 +28,8 @@ pub(crate) enum Metric {
     Quarantined,
     /// Calls that a circuit breaker held back.
     CircuitOpen,
+    /// Transactions that were cancelled because another one was using an item.
+    Conflicts,
     /// Milliseconds from an event to its effect.
     Lag,
     /// Invocations that could not start, crashed or timed out.
@@ -72,6 +74,7 @@ impl Metric {
             Self::Retried => ["Transient", "Sum"],
             Self::Quarantined => ["Quarantined", "Sum"],
             Self::CircuitOpen => ["CircuitOpen", "Sum"],
+            Self::Conflicts => ["Conflicts", "Sum"],
             Self::Lag => ["EventToCommitTime", "Maximum"],
             Self::Crashes => ["Errors", "Sum"],
             Self::Published => ["Published", "Sum"],
@@ -177,6 +180,7 @@ fn queries<'a>(system: &'a System, outboxes: &'a [(&str, Routes)]) -> Vec<Query<
                     Metric::Retried,
                     Metric::Quarantined,
                     Metric::CircuitOpen,
+                    Metric::Conflicts,
                     Metric::Lag,
                 ],
                 ["consumer", function.owner()],

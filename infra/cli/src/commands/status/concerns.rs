@@ -11,6 +11,9 @@ use crate::deployment::metrics::RATE_MINUTES;
 use crate::shell::command;
 use crate::wording::{self, count};
 
+/// Five conflicts a second, which an item has from about a third of the transactions that it can take.
+const MANY_CONFLICTS: usize = 5 * 60 * RATE_MINUTES;
+
 /// The relay normally needs a second, so an event that waits this long needs a person.
 const MAX_BACKLOG_AGE: Duration = Duration::from_secs(600);
 /// The sweeper publishes an event at the latest after this time, if nothing is wrong.
@@ -149,6 +152,14 @@ fn of_consumer(consumer: &Consumer, scope: &str) -> Vec<Concern> {
             format!("check the provider that the log of {} names; calls resume when it answers", consumer.function);
         concerns.push(Concern::warning(name, "circuit open", text, next));
     }
+    if let Some(conflicts) = consumer.conflicts.filter(|conflicts| *conflicts >= MANY_CONFLICTS) {
+        let text = format!(
+            "{name} had {conflicts} conflicts in the last {RATE_MINUTES} minutes, because many of its events write one item"
+        );
+        let next = "change the item only with add or subtract of a Table, which share a transaction, and raise BatchSize to 100 \
+                    with a BatchingWindow of 1; see docs/how-to/busy-items.md";
+        concerns.push(Concern::warning(name, "busy item", text, next.to_owned()));
+    }
     if let Some(last) = consumer.retrying.as_ref().filter(|_| !consumer.is_paused) {
         let text = format!("{name} retries messages: {}", wording::short(&last.error));
         let trace = format!("{}   # shows what {name} retries", command("trace", &last.event_id, scope));
@@ -225,6 +236,15 @@ mod tests {
         let with = |circuit_open, in_progress| health(Consumer { circuit_open, in_progress, ..Consumer::default() });
         assert!([with(Some(3), 0), with(Some(0), 1), with(None, 1)].iter().all(|health| health.concerns.is_empty()));
         assert!(with(Some(3), 1).concerns[0].state == "circuit open" && !with(Some(3), 1).needs_attention());
+    }
+
+    #[test]
+    fn many_conflicts_are_a_warning_with_the_remedy() {
+        let with = |conflicts| health(Consumer { conflicts, ..Consumer::default() });
+        assert!([with(None), with(Some(MANY_CONFLICTS - 1))].iter().all(|health| health.concerns.is_empty()));
+        let busy = with(Some(MANY_CONFLICTS));
+        assert!(busy.concerns[0].state == "busy item" && busy.concerns[0].next.contains("BatchSize"));
+        assert!(!busy.needs_attention());
     }
 
     #[test]

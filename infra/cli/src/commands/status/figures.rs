@@ -53,6 +53,8 @@ pub(crate) struct Consumer {
     pub(crate) duplicates: Option<u64>,
     /// How often a circuit breaker held a call back in the last five minutes, or `None` without metrics.
     pub(crate) circuit_open: Option<usize>,
+    /// Transactions that lost against another one in the last five minutes, or `None` without metrics.
+    pub(crate) conflicts: Option<usize>,
     /// Whether an invocation could not start, crashed or timed out in the last minute in which the function ran.
     pub(crate) crashes: bool,
     pub(crate) waiting: usize,

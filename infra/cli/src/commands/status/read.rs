@@ -158,6 +158,7 @@ async fn consumer(
         applied: metrics.map(|metrics| metrics.sum(Metric::Applied, &function.name)),
         duplicates: metrics.map(|metrics| metrics.sum(Metric::Duplicate, &function.name)),
         circuit_open: metrics.map(|metrics| metrics.recent_sum(Metric::CircuitOpen, &function.name) as usize),
+        conflicts: metrics.map(|metrics| metrics.recent_sum(Metric::Conflicts, &function.name) as usize),
         crashes: crashes > Some(0.0),
         waiting: queue.waiting,
         in_progress: queue.in_flight,
