@@ -3,7 +3,7 @@
 {%- if user == "git" %}{% assign oncebox = oncebox | replace_first: ":", "/" | prepend: "ssh://" %}{% endif -%}
 # The runner of oncebox, as pip finds it.
 {%- if packages != "" %}
-RUNNER := {{ packages }}/oncebox_dev-0.1.0-py3-none-any.whl
+RUNNER := {{ packages }}/oncebox_dev-0.1.1-py3-none-any.whl
 {%- elsif oncebox contains "://" %}
 RUNNER := git+{{ oncebox }}\#subdirectory=infra/dev
 {%- else %}
