@@ -518,7 +518,7 @@ class Rules(unittest.TestCase):
 
     def test_the_rule_in_the_documentation(self):
         page = (INFRA.parent / "docs" / "how-to" / "deploy.md").read_text()
-        [example] = re.findall(r"^```yaml\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
+        [example] = re.findall(r"^```yaml\n(  ShopBus.*?)^```", page, re.MULTILINE | re.DOTALL)
         with tempfile.NamedTemporaryFile("w", suffix=".yaml", dir=INFRA) as file:
             file.write((INFRA / "fifo.yaml").read_text().replace("Resources:\n", f"Resources:\n{example}", 1))
             file.flush()
