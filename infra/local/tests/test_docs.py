@@ -7,7 +7,8 @@ from bootstrap import ROOT
 
 PAGES = [ROOT / name for name in ("README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md", "events/samples/README.md",
                                 "shared/oncebox/README.md", "shared/oncebox-testing/README.md", "infra/local/README.md",
-                                "infra/README.md", "infra/dev/README.md", "tests/bench/README.md")]
+                                "infra/README.md", "infra/dev/README.md", "tests/bench/README.md", "infra/check/README.md",
+                                "examples/tickets/README.md")]
 PAGES += sorted((ROOT / "docs").rglob("*.md"))
 
 
@@ -49,6 +50,14 @@ class Docs(unittest.TestCase):
         alarms = re.findall(r"Namespace: .*?MetricName: (\w+)", "".join(each.read_text() for each in templates))
         self.assertIn("Quarantined", alarms)
         self.assertLessEqual(set(alarms), set(rows))
+
+    def test_troubleshooting_quotes_errors_of_the_library(self) -> None:
+        files = (ROOT / "shared" / "oncebox" / "src").rglob("*.rs")
+        code = "".join(file.read_text().partition("#[cfg(test)]\nmod tests {")[0] for file in files if file.stem != "tests")
+        code = re.sub(r"^\s*//.*$|\\\n\s*", "", code, flags=re.MULTILINE)  # comments, and line breaks in strings
+        quotes = re.findall(r"^\| `([^`]+)` \|", (ROOT / "docs" / "troubleshooting.md").read_text(), re.MULTILINE)
+        self.assertGreater(len(quotes), 40)
+        self.assertEqual([part for quote in quotes for part in quote.split(" … ") if part not in code], [])
 
     def test_delivery_is_never_called_exactly_once(self):
         for page in PAGES:
