@@ -243,7 +243,7 @@ mod tests {
         let with = |conflicts| health(Consumer { conflicts, ..Consumer::default() });
         assert!([with(None), with(Some(MANY_CONFLICTS - 1))].iter().all(|health| health.concerns.is_empty()));
         let busy = with(Some(MANY_CONFLICTS));
-        assert!(busy.concerns[0].state == "busy item" && busy.concerns[0].next.contains("BatchSize"));
+        assert!(busy.concerns[0].state == "busy item" && busy.concerns[0].next.concat().contains("BatchSize"));
         assert!(!busy.needs_attention());
     }
 
