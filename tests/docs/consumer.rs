@@ -76,6 +76,27 @@ mod reading {
     }
 }
 
+mod own_id {
+    use std::borrow::Cow;
+
+    use oncebox::prelude::*;
+
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Restocked {
+        warehouse: String,
+        sku: String,
+    }
+
+    impl Event for Restocked {
+        const TYPE: &'static str = "Restocked";
+        const AGGREGATE_TYPE: &'static str = "Shelf";
+
+        fn aggregate_id(&self) -> Cow<'_, str> {
+            format!("{}/{}", self.warehouse, self.sku).into()
+        }
+    }
+}
+
 mod state {
     use std::sync::Arc;
 
