@@ -3,6 +3,7 @@
 
 mod adoption_after;
 mod adoption_before;
+mod busy_items;
 mod calls;
 mod consumer;
 mod effects;
