@@ -100,6 +100,9 @@ fn a_call_that_the_service_did_not_accept_is_retried() {
         error(502, "KMSDisabledException"),
         error(400, "PriorRequestNotComplete"),
         error(400, "QueueDoesNotExist"),
+        error(400, "ResourceNotFoundException"),
+        error(404, "NotFound"),
+        error(400, "ExpiredTokenException"),
     ] {
         let (scenario, service) = given_sdk(first);
         scenario.when(&paid()).then_transient("").retried().then_applied();
@@ -113,6 +116,14 @@ fn a_rejected_call_is_quarantined_without_the_message_of_the_service() {
     let scenario = scenario.when(&paid()).then_quarantined(Reason::Permanent, "400 (MessageRejected)");
     assert!(!scenario.quarantined()[0].detail.contains("ann@"));
     scenario.republished().then_applied();
+}
+
+/// A retry would block a FIFO group for two days, and three such events would open the circuit breaker.
+#[test]
+fn a_call_for_something_of_one_event_that_is_gone_is_quarantined() {
+    for code in ["UserNotFoundException", "TaskDoesNotExist", "InvalidToken", "ExpiredCodeException"] {
+        given_sdk(error(400, code)).0.when(&paid()).then_quarantined(Reason::Permanent, code);
+    }
 }
 
 #[tokio::test]

@@ -9,18 +9,23 @@ const THROTTLED: [&str; 6] =
 /// The service could not use its KMS key.
 const UNUSABLE_KEY: [&str; 2] = ["KMS", "Kms"];
 /// The service refused the request because of permissions, credentials, or a resource that is missing or paused.
-const MISCONFIGURED: [&str; 10] = [
+const MISCONFIGURED: [&str; 13] = [
     "AccessDenied",
     "AuthorizationError",
     "UnrecognizedClient",
     "InvalidSignature",
-    "Expired",
-    "Token",
-    "NotFound",
-    "NonExistent",
-    "NotExist",
+    "ExpiredToken",
+    "RequestExpired",
+    "ClientTokenId",
+    "SecurityToken",
+    "AuthenticationToken",
+    "ResourceNotFound",
+    "NonExistentQueue",
+    "QueueDoesNotExist",
     "SendingPaused",
 ];
+/// Something else that the request names is missing or invalid.
+const GONE: [&str; 5] = ["Expired", "Token", "NotFound", "NonExistent", "NotExist"];
 /// The request, or an earlier one with its token, can have been carried out.
 const UNFINISHED: [&str; 2] = ["RequestTimeout", "TransactionInProgress"];
 
@@ -31,6 +36,9 @@ pub(crate) enum Code {
     Unavailable,
     /// Nothing was done, and the same request succeeds after an operator has repaired the deployment.
     Misconfigured,
+    /// Nothing was done. The relay names only its destination, which an operator can repair. A call can also name something
+    /// of one event that never returns, such as a deleted user or the token of a finished task.
+    Gone,
     /// The service may have carried out the request.
     Unfinished,
     /// The code says nothing, so the status decides.
@@ -44,8 +52,10 @@ impl Code {
             Self::Unfinished
         } else if has(&THROTTLED) || has(&UNUSABLE_KEY) {
             Self::Unavailable
-        } else if has(&MISCONFIGURED) {
+        } else if has(&MISCONFIGURED) || code.starts_with("NotFound") {
             Self::Misconfigured
+        } else if has(&GONE) {
+            Self::Gone
         } else {
             Self::Other
         }

@@ -62,7 +62,7 @@ impl<E: ProvideErrorMetadata + Error + 'static> From<SdkError<E>> for AwsCallErr
                     (401 | 403 | 407 | 429, _)
                     | (400..500 | 502 | 503, Code::Unavailable)
                     | (400..500, Code::Misconfigured) => CallError::not_executed(problem),
-                    (400..500, Code::Other) => CallError::rejected(problem),
+                    (400..500, Code::Gone | Code::Other) => CallError::rejected(problem),
                     _ => CallError::unknown(problem),
                 }
             }
