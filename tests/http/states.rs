@@ -423,6 +423,42 @@ async fn a_response_outlasts_its_key() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_handler_that_waits_for_a_later_response_gets_it() {
+    let system = System::new(Kind { is_http: true, key: Key::Sent, has_format_1: false });
+    for status in [202, 202, 200] {
+        system.transport.on_send(Response::new(status, ""));
+    }
+    let handler = async |_: Message<Paid>| {
+        Ok::<_, HandlerError>(HttpCall::idempotent(Request::post("/captures"), KEY_LIFETIME).then(
+            async |response, _| {
+                (response.status() == 200).then(Effects::new).ok_or(HandlerError::transient("processing"))
+            },
+        ))
+    };
+    let consumer = Consumer::new("payment", system.database.clone()).inbox("inbox");
+    let consumer = consumer.http(provider(CAPTURE.url, system.transport.clone())).on(handler).build().unwrap();
+    for expected in ["transient", "transient", "applied"] {
+        assert_eq!(consumer.process(&batch(1), system.deadline()).await.unwrap()[0].verdict.name(), expected);
+    }
+    let keys = system.received();
+    assert_eq!(keys, [keys[0].clone(), keys[0].clone(), keys[0].clone()]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_effects_repeat_only_a_request_with_a_key() {
+    for kind in kinds() {
+        let system = System::new(kind);
+        let failing = Version { books: Books::Failure(|| HandlerError::transient("throttled")), ..CAPTURE };
+        assert_eq!(system.deliver(&failing).await.name(), "transient");
+        system.lose_response();
+        assert_eq!(system.deliver(&failing).await.name(), "transient");
+        tokio::time::sleep(KEY_LIFETIME).await;
+        system.expect(&CAPTURE, "applied").await;
+        assert_eq!(system.received().len(), if kind.key == Key::Sent { 2 } else { 1 }, "{kind:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_response_outlasts_effects_that_stop_every_delivery() {
     for kind in kinds().filter(|kind| kind.key == Key::Sent) {
         let system = System::new(kind);

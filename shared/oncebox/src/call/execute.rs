@@ -11,6 +11,7 @@ use super::response::Response;
 use super::state::{Step, incomplete, unknown};
 use crate::dynamodb::{Item, WriteError};
 use crate::effect::Reads;
+use crate::effect::error::HandlerError;
 use crate::engine::{Attempt, Committer, Delivery, MAX_RUNS, Verdict, id_reused, out_of_runs};
 use crate::inbox::{InboxKey, TransactionFailure};
 use crate::telemetry::redacted_message;
@@ -77,11 +78,8 @@ impl Execution<'_> {
             Err(verdict) => return verdict,
         };
         crate::fault::point("http-after-start");
-        let end = match self.response(&lease, sender).await {
-            Ok(response) => match self.commit(&lease, response.clone()).await {
-                verdict @ (Verdict::Applied | Verdict::Duplicate | Verdict::Stale) => return verdict,
-                verdict => LeaseEnd::KeepResponse(verdict, response),
-            },
+        let end = match self.finish(&lease, sender).await {
+            Ok(verdict) => return verdict,
             Err(end) => end,
         };
         match end {
@@ -240,13 +238,33 @@ impl Execution<'_> {
         PendingCall { lease: own.lease, lease_until: own.lease_until, code: own.code, ..existing }
     }
 
-    /// Returns the stored response, or sends the request.
-    async fn response(&self, lease: &Lease, sender: impl Sender) -> Result<Response, LeaseEnd> {
+    /// Commits the effects of the stored response or of a new one, which ends the pending call.
+    async fn finish(&self, lease: &Lease, sender: impl Sender) -> Result<Verdict, LeaseEnd> {
+        let ended = |result: Result<Verdict, HandlerError>, response| match result.unwrap_or_else(Verdict::from) {
+            verdict @ (Verdict::Applied | Verdict::Duplicate | Verdict::Stale) => Ok(verdict),
+            verdict => Err(LeaseEnd::KeepResponse(verdict, response)),
+        };
         match &lease.step {
-            Step::Commit(stored) => return Ok(stored.clone()),
+            Step::Commit(stored) => match self.commit(lease, stored.clone()).await {
+                // The handler can be waiting for a later answer, such as "paid" after "processing".
+                Err(error) if !error.permanent && self.can_ask_again(lease) => {}
+                result => return ended(result, stored.clone()),
+            },
             Step::Forget(verdict) => return Err(LeaseEnd::Delete(verdict.clone())),
             Step::Send => {}
         }
+        let response = self.response(lease, sender).await?;
+        ended(self.commit(lease, response.clone()).await, response)
+    }
+
+    /// Returns whether the provider still knows the key, so that another request only fetches its answer.
+    fn can_ask_again(&self, lease: &Lease) -> bool {
+        let now = self.committer.database.now();
+        self.plan.has_key() && lease.pending.check_repeat(self.plan, &self.operation(), now).is_ok()
+    }
+
+    /// Sends the request, and returns a response that the handler accepts.
+    async fn response(&self, lease: &Lease, sender: impl Sender) -> Result<Response, LeaseEnd> {
         let result = self.send(lease, sender).await.map_err(|verdict| lease.not_sent(verdict))?;
         crate::fault::point("http-after-response");
         let is_only_request = lease.is_first && !self.plan.client_can_retry();
@@ -332,28 +350,24 @@ impl Execution<'_> {
     }
 
     /// Commits the effects of the response. If a condition is false, only the effects are computed again.
-    async fn commit(&self, lease: &Lease, response: Response) -> Verdict {
+    async fn commit(&self, lease: &Lease, response: Response) -> Result<Verdict, HandlerError> {
         let end_call = match lease.pending.delete(self.table) {
             Ok(end_call) => end_call,
-            Err(error) => return Verdict::Permanent(error.to_string()),
+            Err(error) => return Ok(Verdict::Permanent(error.to_string())),
         };
         let response = Response { request_body: lease.pending.request.body.clone(), ..response };
         let commit = |effects| self.committer.commit(effects, self.delivery, Some(end_call.clone()));
         for _ in 0..MAX_RUNS {
             let effects = {
                 let _timer = self.delivery.trace.time_handler();
-                (self.plan.then)(response.clone(), Reads::new(self.committer.database.clone())).await
-            };
-            let effects = match effects {
-                Ok(effects) => effects,
-                Err(error) => return error.into(),
+                (self.plan.then)(response.clone(), Reads::new(self.committer.database.clone())).await?
             };
             match commit(effects).await {
-                Attempt::Done(verdict) => return verdict,
+                Attempt::Done(verdict) => return Ok(verdict),
                 Attempt::Rerun => {}
             }
         }
-        out_of_runs()
+        Ok(out_of_runs())
     }
 
     async fn release(&self, lease: &Lease, error: Option<&str>, response: Option<&Response>) {

@@ -11,6 +11,8 @@
 //! | `Executed` | commits the effects of the response | `Executed` | refused | `Discarded` |
 //! | `Discarded` | is `permanent` | refused | no row, unless it was `Executed` | `Discarded` |
 //!
+//! If the handler returns a temporary error for a stored response, the request is repeated while its key is valid.
+//!
 //! A delivery continues a call only if its handler returns the same [operation](super::operation) again. Otherwise, the
 //! event is quarantined, and the row stays as it is. The delivery that has the lease ends it in one of four ways:
 //!
