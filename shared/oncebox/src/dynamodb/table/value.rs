@@ -7,6 +7,7 @@ use bigdecimal::BigDecimal;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::exact;
 use crate::dynamodb::{Item, mismatch};
 
 /// Significant digits of a number (DynamoDB quotas, "Number").
@@ -90,16 +91,16 @@ pub(super) fn storable(number: &BigDecimal) -> Result<BigDecimal, String> {
 
 /// Converts an item. If `T` asks for it, it gets a long number as a string, and bytes as a list.
 pub(super) fn from_item<T: DeserializeOwned>(item: Item) -> Result<T, String> {
-    // A decimal type accepts both a string and an `f64`, and would get the rounded number.
+    // Any other type that accepts both a string and an `f64` would get the rounded number.
     let adapted = |adapt: fn(&AttributeValue) -> Option<AttributeValue>| {
         let mut item = item.clone();
         let changed = item.values_mut().map(|value| replace(value, adapt)).fold(false, |any, changed| any | changed);
-        changed.then(|| serde_dynamo::from_item(item).ok()).flatten()
+        changed.then(|| exact::from_item(item).ok()).flatten()
     };
     if let Some(value) = adapted(long_number_as_string).or_else(|| adapted(bytes_as_list)) {
         return Ok(value);
     }
-    serde_dynamo::from_item(item.clone()).map_err(|_| format!("the item {}", mismatch::<T>(item)))
+    exact::from_item(item.clone()).map_err(|_| format!("the item {}", mismatch::<T>(item)))
 }
 
 /// Replaces every value that `adapt` has a replacement for, and returns whether there was one.

@@ -1,0 +1,212 @@
+//! Reads an item as `serde_dynamo` does, but gives a decimal type the digits of a number.
+//!
+//! A decimal type asks for any value, and would get an `f64`, in which even 0.1 is rounded. Other types that ask for any
+//! value need a number, so only the name of the type tells them apart.
+
+use std::any::type_name;
+use std::collections::{HashMap, hash_map};
+use std::fmt;
+
+use serde::de::value::{MapAccessDeserializer, SeqDeserializer};
+use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer, MapAccess, Visitor};
+use serde_dynamo::{AttributeValue, Error};
+
+use crate::dynamodb::Item;
+
+pub(super) fn from_item<T: DeserializeOwned>(item: Item) -> Result<T, Error> {
+    T::deserialize(Exact(aws_sdk_dynamodb::types::AttributeValue::M(item).into()))
+}
+
+struct Exact(AttributeValue);
+
+fn plain(value: AttributeValue) -> serde_dynamo::Deserializer {
+    serde_dynamo::Deserializer::from_attribute_value(value)
+}
+
+fn list<'de, V: Visitor<'de>>(values: impl Iterator<Item = AttributeValue>, visitor: V) -> Result<V::Value, Error> {
+    visitor.visit_seq(SeqDeserializer::new(values.map(Exact)))
+}
+
+macro_rules! methods {
+    ($($method:ident($($name:ident: $type:ty),*))*) => {$(
+        fn $method<V: Visitor<'de>>(self, $($name: $type,)* visitor: V) -> Result<V::Value, Error> {
+            match self.0 {
+                AttributeValue::N(text) if type_name::<V::Value>().contains("Decimal") => visitor.visit_string(text),
+                AttributeValue::Ns(texts) => list(texts.into_iter().map(AttributeValue::N), visitor),
+                AttributeValue::L(values) => list(values.into_iter(), visitor),
+                AttributeValue::M(members) => visitor.visit_map(Members::new(members)),
+                other => plain(other).$method($($name,)* visitor),
+            }
+        }
+    )*};
+}
+
+impl<'de> Deserializer<'de> for Exact {
+    type Error = Error;
+
+    methods! {
+        deserialize_any() deserialize_ignored_any() deserialize_bool() deserialize_char() deserialize_identifier()
+        deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128() deserialize_f32()
+        deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128() deserialize_f64()
+        deserialize_str() deserialize_string() deserialize_bytes() deserialize_byte_buf() deserialize_unit()
+        deserialize_seq() deserialize_map() deserialize_tuple(length: usize) deserialize_unit_struct(name: &'static str)
+        deserialize_tuple_struct(name: &'static str, length: usize)
+        deserialize_struct(name: &'static str, fields: &'static [&'static str])
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if matches!(self.0, AttributeValue::Null(true)) { visitor.visit_none() } else { visitor.visit_some(self) }
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        match self.0 {
+            AttributeValue::M(members) if members.len() == 1 => {
+                visitor.visit_enum(MapAccessDeserializer::new(Members::new(members)))
+            }
+            other => plain(other).deserialize_enum(name, variants, visitor),
+        }
+    }
+}
+
+impl IntoDeserializer<'_, Error> for Exact {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+struct Members {
+    rest: hash_map::IntoIter<String, AttributeValue>,
+    value: Option<AttributeValue>,
+}
+
+impl Members {
+    fn new(members: HashMap<String, AttributeValue>) -> Self {
+        Self { rest: members.into_iter(), value: None }
+    }
+}
+
+impl<'de> MapAccess<'de> for Members {
+    type Error = Error;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Error> {
+        let Some((key, value)) = self.rest.next() else { return Ok(None) };
+        self.value = Some(value);
+        // `serde_dynamo` parses a key that is a number only as part of a map.
+        plain(AttributeValue::M([(key, AttributeValue::Null(true))].into())).deserialize_map(FirstKey(seed))
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
+        seed.deserialize(Exact(self.value.take().unwrap_or(AttributeValue::Null(true))))
+    }
+}
+
+struct FirstKey<K>(K);
+
+impl<'de, K: DeserializeSeed<'de>> Visitor<'de> for FirstKey<K> {
+    type Value = Option<K::Value>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a map")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        map.next_key_seed(self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use serde::{Deserialize, Serialize};
+    use serde_json::{Value, json};
+
+    use super::super::value::from_item;
+    use super::*;
+    use crate::dynamodb::attributes::number;
+    use crate::dynamodb::to_item;
+
+    /// Takes strings and floats, as `bigdecimal` does.
+    #[derive(Debug, PartialEq)]
+    struct Decimal(String);
+
+    impl<'de> Deserialize<'de> for Decimal {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            deserializer.deserialize_any(Self(String::new()))
+        }
+    }
+
+    impl Visitor<'_> for Decimal {
+        type Value = Self;
+
+        fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+            formatter.write_str("a decimal")
+        }
+
+        fn visit_str<E>(self, text: &str) -> Result<Self, E> {
+            Ok(Self(text.to_owned()))
+        }
+
+        fn visit_f64<E>(self, value: f64) -> Result<Self, E> {
+            Ok(Self(format!("{value:.30}")))
+        }
+    }
+
+    #[test]
+    fn a_decimal_type_gets_the_digits_whatever_else_the_item_has() {
+        #[derive(Deserialize)]
+        struct Account {
+            short: Option<Decimal>,
+            long: Decimal,
+            rate: f64,
+            any: Value,
+        }
+        let long = "12345678901234567.891";
+        let item = [("short", "0.1"), ("long", long), ("rate", long), ("any", "0.5")];
+        let account: Account = from_item(item.map(|(name, text)| (name.to_owned(), number(text))).into()).unwrap();
+        assert_eq!((account.short, account.long), (Some(Decimal("0.1".into())), Decimal(long.into())));
+        assert_eq!((Ok(account.rate), account.any), (long.parse(), json!(0.5)));
+    }
+
+    #[test]
+    fn other_types_are_read_as_they_were_written() {
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        enum Kind {
+            Unit,
+            New(u8),
+            Pair(u8, char),
+            Named { rate: f32 },
+        }
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        struct Id(String);
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        struct All {
+            id: Id,
+            kinds: Vec<Kind>,
+            by_number: BTreeMap<i32, (bool, Option<u8>, ())>,
+            #[serde(with = "serde_dynamo::number_set")]
+            set: BTreeSet<u8>,
+            #[serde(flatten)]
+            rest: BTreeMap<String, f64>,
+        }
+        let all = All {
+            id: Id("a".into()),
+            kinds: vec![Kind::Unit, Kind::New(1), Kind::Pair(2, 'x'), Kind::Named { rate: 0.1 }],
+            by_number: [(-1, (true, None, ())), (2, (false, Some(3), ()))].into(),
+            set: [1, 2].into(),
+            rest: [("more".into(), 0.1)].into(),
+        };
+        assert_eq!(from_item(to_item(&all).unwrap()), Ok(all));
+    }
+}
