@@ -127,6 +127,16 @@ fn a_floor_holds_for_every_running_sum() {
 }
 
 #[test]
+fn a_floor_does_not_hold_because_of_a_neighbour_that_is_not_committed() {
+    let overdraws = Moved { flaw: Some(Flaw::FalseCondition), ..moved(1, -8) };
+    let scenario = books(given())
+        .when_batch([moved(2, 10), moved(3, -10)].iter().map(message))
+        .when_batch([moved(2, 10), overdraws].iter().map(message))
+        .then_verdicts(["duplicate", "permanent"]);
+    assert_eq!(scenario.quarantined()[0].detail, "too little");
+}
+
+#[test]
 fn copies_are_applied_once() {
     books(given())
         .when_batch(ones(2))

@@ -74,6 +74,12 @@ impl Addition {
         })
     }
 
+    /// Returns whether the floors of a part of this sum hold without the other parts, if those of the sum hold.
+    pub(crate) fn implies(&self, part: &Self) -> bool {
+        let is_implied = |own: &Number| self.numbers.iter().any(|sum| sum.name == own.name && sum.needed >= own.needed);
+        part.numbers.iter().all(is_implied)
+    }
+
     /// Returns the action, which fails with the existing item, or `None` if a sum has too many digits.
     pub(crate) fn action(&self) -> Option<TransactWriteItem> {
         let edit = |Number { name, amount, needed }: &Number| {

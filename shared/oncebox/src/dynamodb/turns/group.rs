@@ -135,8 +135,13 @@ impl Group {
     fn explain_reasons(&mut self, reasons: &[CancelReason]) -> Vec<Option<WriteError>> {
         let hides_conditions = reasons.iter().any(|reason| reason.code.is_temporary());
         let own_error = |(member, positions): (&Commit, Vec<usize>)| {
-            let reason =
-                |(own, position): (usize, &usize)| own_reason(reasons.get(*position)?, member.addition_at(own));
+            let reason = |(own, position): (usize, &usize)| {
+                let addition = member.addition_at(own);
+                own_reason(
+                    reasons.get(*position)?,
+                    addition.and_then(|own| Some((own, self.sums.get(self.sum_of(own)?)?))),
+                )
+            };
             let own: Vec<_> = positions.iter().enumerate().map(reason).collect();
             let is_known = !hides_conditions && own.iter().all(Option::is_some);
             let own: Vec<_> =
@@ -187,12 +192,14 @@ fn append(sums: &mut Vec<Addition>, commit: &Commit) {
 }
 
 /// Returns the reason that an action would have had alone, or `None` if the failure of its sum does not tell.
-fn own_reason(reason: &CancelReason, addition: Option<&Addition>) -> Option<CancelReason> {
-    match (addition, &reason.code) {
-        (Some(addition), CancelCode::ConditionalCheckFailed) => {
+fn own_reason(reason: &CancelReason, addition_and_sum: Option<(&Addition, &Addition)>) -> Option<CancelReason> {
+    match (addition_and_sum, &reason.code) {
+        (Some((addition, _)), CancelCode::ConditionalCheckFailed) => {
             let is_allowed = addition.is_allowed_by(reason.item.as_ref()?);
             Some(CancelReason::new(if is_allowed { CancelCode::None } else { CancelCode::ConditionalCheckFailed }))
         }
+        // Its floor may hold only because of a neighbour, which is not committed.
+        (Some((addition, sum)), CancelCode::None) if !sum.implies(addition) => None,
         (Some(_), code) if *code != CancelCode::None && !code.is_temporary() => None,
         _ => Some(reason.clone()),
     }
