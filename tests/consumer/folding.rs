@@ -9,6 +9,7 @@ use oncebox::dynamodb::CancelCode::{None as Passed, ThrottlingError, Transaction
 use oncebox::dynamodb::Table;
 use oncebox::effect::{Effects, OnConditionFailed, Reads};
 use oncebox::event::{Event, Message};
+use oncebox::inbox::InboxTable;
 use oncebox_testing::{
     Fault, Given, MemoryStore, Operation, PausedClock, Scenario, ScriptedStore, SqsBatch, SqsMessage, database, item,
     number, text,
@@ -134,6 +135,28 @@ fn a_floor_does_not_hold_because_of_a_neighbour_that_is_not_committed() {
         .when_batch([moved(2, 10), overdraws].iter().map(message))
         .then_verdicts(["duplicate", "permanent"]);
     assert_eq!(scenario.quarantined()[0].detail, "too little");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_reads_the_other_layout_once_for_each_event() {
+    let memory = MemoryStore::new().table("inbox", ["pk", "sk"]).table("accounts", ["id"]).table("receipts", ["id"]);
+    memory.put_item("accounts", item([("id", text("a")), ("paid", number(0))]));
+    let deliver = async |inbox: InboxTable| {
+        let store = ScriptedStore::new(memory.clone());
+        let consumer = Consumer::new("books", database(store.clone())).inbox_in(inbox).concurrency(20).on(book);
+        let batch = (0..20).fold(SqsBatch::standard("q"), |batch, name| {
+            let (id, data) = (name.to_string(), moved(name, 1));
+            let body = json!({"specversion": "1.0", "id": id, "source": "/test", "type": "Moved", "data": data});
+            batch.record(&id, &body.to_string())
+        });
+        let deadline = PausedClock::start().deadline_in(60_000);
+        let results = consumer.build().unwrap().process(&batch.to_json(), deadline).await.unwrap();
+        let verdicts: Vec<_> = results.iter().map(|result| result.verdict.name()).collect();
+        (verdicts, store.calls().iter().filter(|call| call.operation == Operation::Get).count())
+    };
+    let without_sort_key = deliver(InboxTable::new("inbox")).await;
+    let with_sort_key = deliver(InboxTable::new("inbox").keys("pk", "sk")).await;
+    assert_eq!([without_sort_key, with_sort_key], [(vec!["applied"; 20], 20), (vec!["duplicate"; 20], 20)]);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock};
 
 use aws_sdk_dynamodb::error::BuildError;
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 
 use super::identity::{BODY_HASH, CONTENT_HASH, request_key, row_key};
 use super::rows::{RESPONSE, copy, upgrade};
@@ -262,20 +262,26 @@ impl Layer {
         actions: Vec<TransactWriteItem>,
         token: &str,
     ) -> Result<(), WriteError> {
-        let mut was_denied = false;
-        for (index, action) in actions.iter().enumerate() {
-            let Some(pk) = self.inbox_row_of(action) else { continue };
+        if let Some(Mode::Format1) = self.mode.get() {
+            refuse_several_events(actions.iter().filter_map(|action| self.inbox_row_of(action)).count())?;
+        }
+        // At the same time, because a transaction can have the rows of 99 events.
+        let reads = actions.iter().map(|action| async move {
+            let Some(pk) = self.inbox_row_of(action) else { return Ok(None) };
             let is_request = action.put.as_ref().is_some_and(|put| put.item.contains_key(RESPONSE));
-            match self.get_other_layout(&pk, is_request).await {
+            self.get_other_layout(&pk, is_request).await
+        });
+        let (mut reasons, mut was_denied) = (vec![CancelReason::new(CancelCode::None); actions.len()], false);
+        for (reason, row) in reasons.iter_mut().zip(join_all(reads).await) {
+            match row {
                 Ok(None) => {}
-                Ok(item) => {
-                    let mut reasons = vec![CancelReason::new(CancelCode::None); actions.len()];
-                    reasons.splice(index..=index, [CancelReason { code: CancelCode::ConditionalCheckFailed, item }]);
-                    return Err(WriteError::Cancelled(reasons));
-                }
+                Ok(item) => *reason = CancelReason { code: CancelCode::ConditionalCheckFailed, item },
                 Err(error) if is_denied(&error) => was_denied = true,
                 Err(error) => return Err(WriteError::Unavailable { code: error.code.clone(), source: error.into() }),
             }
+        }
+        if reasons.iter().any(|reason| reason.item.is_some()) {
+            return Err(WriteError::Cancelled(reasons));
         }
         match self.mode.get() {
             Some(Mode::SortKeyNamed) => self.inner.transact(actions, token).await?,
