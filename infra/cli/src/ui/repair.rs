@@ -104,7 +104,7 @@ async fn edit(aws: &Aws, system: &System, event: String, consumer: String, form:
 
 async fn resolve(aws: &Aws, system: &System, resolution: Resolution) -> Result<Done, Failure> {
     let Resolution { event, consumer, executed, status, response: body } = resolution;
-    let options =
-        Resolve { event, executed, not_executed: !executed, status, body, consumer: Some(consumer), writing: ASKED };
+    let (not_executed, consumer) = (!executed, Some(consumer));
+    let options = Resolve { event, executed, not_executed, status, body, no_redrive: false, consumer, writing: ASKED };
     resolve::resolve(aws, system, &Form::Confirmed, &options).await
 }

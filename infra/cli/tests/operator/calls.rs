@@ -65,6 +65,20 @@ pub(crate) async fn the_output_of_a_resolved_call_reaches_its_effects(stack: &St
     assert_eq!(deliver(stack, "order-api", "42").await, "applied");
 }
 
+pub(crate) async fn an_event_can_be_edited_once_its_call_is_known_to_have_failed(stack: &Stack, tool: &Tool<'_>) {
+    assert_eq!(deliver(stack, "order-api", "wrong").await, "unknown");
+    let file = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("event-with-corrected-data.json");
+    std::fs::write(&file, r#"{"specversion":"1.0","id":"wrong","source":"order-api","type":"Paid","data":{}}"#)
+        .unwrap();
+    let edit = || tool.run(&["quarantine", "edit", "wrong", "--file", file.to_str().unwrap(), "--yes"]);
+    let refused = edit();
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("--not-executed --no-redrive"), "{refused:?}");
+    assert_eq!(tool.json(&["quarantine", "resolve", "wrong", "--not-executed", "--no-redrive", "--yes"]).1["done"], 1);
+    assert!(!is_pending(stack, "order-api#wrong").await);
+    assert!(edit().status.success());
+    assert_eq!(tool.json(&["quarantine", "discard", "wrong", "--yes"]).1["done"], 1);
+}
+
 pub(crate) async fn an_id_of_two_sources_resolves_neither_call(stack: &Stack, tool: &Tool<'_>) {
     for source in ["order-api", "payment"] {
         assert_eq!(deliver(stack, source, "twin").await, "unknown");

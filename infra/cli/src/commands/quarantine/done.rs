@@ -24,6 +24,9 @@ pub(crate) struct Done {
     /// Edited messages whose new body looks like broken JSON.
     pub(crate) broken_json: usize,
     pub(crate) is_interrupted: bool,
+    /// Whether resolved messages stay in quarantine.
+    #[serde(skip)]
+    pub(crate) is_held: bool,
 }
 
 /// What happened to one message.
@@ -51,6 +54,7 @@ impl Done {
             remarks.push(format!("warning: {} with a body that is not valid JSON", count(self.broken_json, "message")));
         }
         match self.action {
+            "resolve" if self.is_held => remarks.push("The message stays in quarantine until you redrive it.".into()),
             "resolve" if self.done > 0 => {
                 remarks.push("The message is back in its queue. `oncebox trace` shows the result.".into())
             }

@@ -19,7 +19,7 @@ use crate::deployment::aws::Aws;
 use crate::deployment::system::System;
 use crate::deployment::{audit, cases};
 use crate::failure::Failure;
-use crate::shell::command;
+use crate::shell::{command, quoted};
 use crate::wording::count;
 
 #[derive(Debug, Clone, Args)]
@@ -90,11 +90,19 @@ pub(crate) async fn edit(
     let lost_call = if is_same_body { None } else { lost_call(aws, system, &entry.message, &message.body).await? };
     if let Some((_, call)) = &lost_call {
         let problem = format!("{} may have carried out the call of the event that failed", call.provider);
-        if !summary.has_several_events() || call.state(aws.database.now()) == CallState::InProgress {
-            let trace = command("trace", &arguments.event, &system.scope);
-            return Err(Failure::Usage(format!(
-                "{problem}, so its id and data cannot be edited; see what to do with: {trace}"
-            )));
+        let state = call.state(aws.database.now());
+        if !summary.has_several_events() || state == CallState::InProgress {
+            let remedy = if state == CallState::Unconfirmed {
+                let options =
+                    format!(" --consumer {} --not-executed --no-redrive{}", quoted(&message.owner), system.scope);
+                format!(
+                    "ask it, and if it did not, first type: {}",
+                    command("quarantine resolve", &arguments.event, &options)
+                )
+            } else {
+                format!("see what to do with: {}", command("trace", &arguments.event, &system.scope))
+            };
+            return Err(Failure::Usage(format!("{problem}, so its id and data cannot be edited; {remedy}")));
         }
         operator
             .tell(&format!("{problem}; this edit discards that event, so the new body must not have it under any id"));

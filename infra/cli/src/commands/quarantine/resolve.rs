@@ -36,6 +36,9 @@ pub(crate) struct Resolve {
     /// The body of the provider's response, or the output of a call through a client as JSON, if the handler needs it
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) body: String,
+    /// Leave the message in quarantine, so that you can edit it first
+    #[arg(long)]
+    pub(crate) no_redrive: bool,
     /// The consumer, if the event is in quarantine for several
     #[arg(long, value_name = "NAME")]
     pub(crate) consumer: Option<String>,
@@ -103,6 +106,9 @@ pub(crate) async fn resolve(
     let deadline = Deadline::after(aws.database.now(), TIMEOUT);
     // After a crash between the two, the message is still in quarantine, and a redrive is enough.
     calls.resolve(&call, resolution, deadline).await.map_err(Failure::of("resolve the call"))?;
+    if arguments.no_redrive {
+        return Ok(Done { done: selected, is_held: true, ..done });
+    }
     for (_, quarantine, entry) in &entries {
         done.add(redrive(aws, system, quarantine, entry, deadline).await?);
     }
