@@ -26,7 +26,8 @@ impl<S> Processor<S> {
             return Ok(MessageRow::default());
         };
         let deadline = invocation.deadline.min(self.quarantine_deadline(invocation));
-        let read = quarantine.message_row(&self.committer.consumer, message_id, deadline);
+        let read =
+            quarantine.message_row(&self.committer.consumer, message_id, self.committer.inbox.is_some(), deadline);
         self.within(deadline, read).await.map_err(|problem| {
             Verdict::Transient(format!("it is unknown whether the message was quarantined before: {problem}"))
         })

@@ -44,14 +44,17 @@ impl Quarantine {
         &self,
         owner: &str,
         message_id: &str,
+        may_read: bool,
         deadline: Deadline,
     ) -> Result<MessageRow, QuarantineError> {
-        let row = match self.database.get(&self.table, key(owner, message_id)).await {
-            Err(error) if error.code == "AccessDeniedException" => {
+        let read = if may_read { Some(self.database.get(&self.table, key(owner, message_id)).await) } else { None };
+        let row = match read {
+            None => self.read_by_write(owner, message_id, deadline).await?,
+            Some(Err(error)) if error.code == "AccessDeniedException" => {
                 self.read_by_write(owner, message_id, deadline).await?
             }
-            Err(error) if matches!(&*error.code, "ResourceNotFoundException" | "ValidationException") => None,
-            row => row?,
+            Some(Err(error)) if matches!(&*error.code, "ResourceNotFoundException" | "ValidationException") => None,
+            Some(row) => row?,
         };
         let Some(row) = row else { return Ok(MessageRow::default()) };
         let progress = || {
@@ -64,7 +67,7 @@ impl Quarantine {
         Ok(MessageRow { is_closed: row.contains_key(CLOSED_AT), progress: progress() })
     }
 
-    /// The role of a consumer without an inbox may be allowed only to write. A put whose condition is never true returns the
+    /// The templates allow a consumer without an inbox only to write. A put whose condition is never true returns the
     /// row too.
     async fn read_by_write(
         &self,
