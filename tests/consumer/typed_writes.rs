@@ -148,6 +148,11 @@ fn a_mistake_names_its_cause_without_payload() {
 }
 
 #[test]
+fn a_key_of_another_type_is_retried_with_advice() {
+    applying(accounts().item(7).add("paid", 1)).then_transient("have the types that its table and its item have");
+}
+
+#[test]
 fn two_writes_of_one_item_are_named() {
     let cause = r#"writes 1 and 3 name the same item of table "accounts""#;
     let other = || accounts().item("b").add("paid", 1);

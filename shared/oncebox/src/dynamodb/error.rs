@@ -282,6 +282,12 @@ impl WriteError {
         }
     }
 
+    /// Returns whether an action does not fit its table or its item.
+    #[cfg(feature = "consumer")]
+    pub(crate) fn has_invalid_action(&self) -> bool {
+        matches!(self, Self::Cancelled(reasons) if reasons.iter().any(|reason| reason.code == CancelCode::ValidationError))
+    }
+
     /// Returns whether the condition of the action at `index` was false.
     pub(crate) fn condition_failed(&self, index: usize) -> bool {
         let Self::Cancelled(reasons) = self else { return false };

@@ -127,6 +127,11 @@ impl Committer {
                 explain_conditions(&positions, &effects.on_condition_failed)
             }
             TransactionFailure::Rejected => rejected(&error),
+            TransactionFailure::Retryable if error.has_invalid_action() => Attempt::Done(Verdict::Transient(format!(
+                "{}; action 1 is the handler's first write; check that the key and the values of that write have the types \
+                 that its table and its item have",
+                redacted_message(&error)
+            ))),
             TransactionFailure::Retryable | TransactionFailure::OutcomeUnknown => {
                 Attempt::Done(Verdict::Transient(redacted_message(&error)))
             }
