@@ -249,9 +249,9 @@ fn has_order(
         match (event.flaw, after) {
             (Some(Flaw::MissingTable), _) => "transient",
             _ if applied.contains(&event.name.as_str()) => "duplicate",
+            (_, Some(after @ 0..)) if after.to_string().trim_end_matches('0').len() > 38 => "permanent",
             (Some(Flaw::Invalid), _) => "transient",
             (_, None | Some(..0)) => "permanent",
-            (_, Some(after)) if after.to_string().trim_end_matches('0').len() > 38 => "transient",
             (Some(Flaw::FalseCondition), _) => "permanent",
             _ => "applied",
         }

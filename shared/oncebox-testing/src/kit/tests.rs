@@ -244,7 +244,11 @@ fn each_fault_has_its_documented_verdict() {
 
 #[test]
 fn faults_apply_to_every_operation() {
-    booking().when(&paid("a", 13)).with_fault_on(Operation::Get, Fault::Throttled).retried().then_transient("bad luck");
+    booking()
+        .when(&paid("a", 13))
+        .with_fault_on(Operation::Get, Fault::Throttled)
+        .retried()
+        .then_transient("ThrottlingException");
 }
 
 #[test]

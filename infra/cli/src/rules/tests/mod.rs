@@ -161,6 +161,7 @@ fn a_consumer_without_a_topic_says_so_in_its_policy_or_its_settings() {
 fn the_events_of_a_consumer_with_an_outbox_have_its_name_as_their_source() {
     let mut system = good().system;
     let consumer = system.functions.iter_mut().find(|function| !function.is_publisher()).unwrap();
+    consumer.settings.retain(|name, _| !["OUTBOX_TABLE", "EVENT_SOURCE"].contains(&name.as_str()));
     assert_eq!(consumer.event_source(), None);
     consumer.settings.insert("OUTBOX_TABLE".into(), "outbox".into());
     let key = format!("{}#e-1", consumer.owner());
