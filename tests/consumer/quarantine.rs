@@ -141,7 +141,7 @@ fn a_message_is_retried_if_it_cannot_be_quarantined() {
             .when_batch([payment("a", FailPermanently), payment("a", Pay)])
             .then_verdicts(["permanent", "held_back"])
             .then_retried([0, 1])
-            .then_retry_delay(5..=5);
+            .then_retry_delay(6..=10);
     }
 }
 

@@ -48,7 +48,7 @@ fn only_failed_messages_are_delayed() {
 
 #[test]
 fn a_delay_grows_with_the_deliveries_but_not_with_the_timeout() {
-    for (receive_count, seconds) in [(1, 5..=5), (6, 48..=64), (2_000_000_000, 675..=900)] {
+    for (receive_count, seconds) in [(1, 10..=10), (6, 48..=64), (2_000_000_000, 675..=900)] {
         let (scenario, queue) = payments_with_delays(false);
         scenario.timeout(Duration::from_millis(29_100)).when_batch((0..100).map(|_| failing(receive_count)));
         let delays = self::seconds(&queue);
@@ -278,7 +278,7 @@ fn a_batch_of_one_second_is_slow_only_for_a_consumer_that_makes_calls() {
 fn a_fifo_group_that_fails_once_waits_for_seconds_also_with_a_long_timeout() {
     for seconds in [30, 300, 900] {
         let scenario = given().fifo().consumer(crate::fixture::payment_consumer).timeout(Duration::from_secs(seconds));
-        scenario.when_batch([failing(1), payment("a", Pay)]).then_retry_delay(5..=5);
+        scenario.when_batch([failing(1), payment("a", Pay)]).then_retry_delay(10..=10);
     }
 }
 

@@ -12,7 +12,7 @@ use super::process::Invocation;
 use super::queue::SourceQueue;
 use super::record::Record;
 use super::result::RecordResult;
-use super::schedule::{History, Retry, Rounds, second_runs};
+use super::schedule::{History, NEAR_WAITS, Retry, Rounds, nearly_due, second_runs};
 use crate::engine::Verdict;
 
 pub(super) struct Executor<'a, S> {
@@ -69,6 +69,17 @@ impl<S: Clone + Send + Sync + 'static> Executor<'_, S> {
         }
         for waiting in second_runs(groups, &progress.results) {
             self.run_again(&waiting, &mut progress).await;
+        }
+        for wait in NEAR_WAITS {
+            let now = self.processor.committer.database.now();
+            let near = nearly_due(groups, &progress.results, now);
+            if near.is_empty() || self.invocation.deadline.remaining(now) < 4 * wait {
+                break;
+            }
+            tokio::time::sleep(wait).await;
+            for waiting in near {
+                self.run_again(&waiting, &mut progress).await;
+            }
         }
         (progress.results, if are_several_alone { progress.alone } else { Duration::ZERO })
     }

@@ -87,9 +87,9 @@ pub(super) async fn ordered_rate(size: Size, outage_seconds: u64) -> Measurement
     let fault =
         Fault { target: Target::DynamoDb, failure: Failure::Refuses, from: 10, until: 10 + outage_seconds, share: 1.0 };
     let mut best = Measurement { figure: 0.0, calls_per_event: 0.0, errors: 0 };
-    for halves in size.length(1, 2)..=size.length(10, 2) {
+    for halves in size.length(1, 2)..=size.length(8, 2) {
         let event = |number| Event { account: "b1".to_owned(), sequence: number + 1, sent_at: number * 2000 / halves };
-        let events = (0..(fault.until + size.length(600, 300)) * halves / 2).map(event);
+        let events = (0..(fault.until + size.length(600, 120)) * halves / 2).map(event);
         let run = consume(ORDERED, usual(size), vec![fault], events).await;
         best.errors += run.errors;
         if run.applied.last().is_none_or(|(event, at)| at - event.sent_at > 5000) {

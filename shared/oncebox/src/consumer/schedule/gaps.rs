@@ -14,6 +14,10 @@ use crate::effect::Gap;
 const TIME_PER_EVENT: Duration = Duration::from_millis(250);
 /// For how long an item can seem stalled because its events take their turns, or because clocks differ.
 const USUAL_STALL: Duration = Duration::from_secs(5);
+/// An event that lacks at most this many looks again within its invocation, after each of these waits.
+const NEAR: u64 = 3;
+pub(in crate::consumer) const NEAR_WAITS: [Duration; 3] =
+    [Duration::from_millis(100), Duration::from_millis(200), Duration::from_millis(300)];
 /// After an outage, the missing event can need 15 minutes to return, and only then do the others see the item advance. They
 /// look this often, so that the two delays do not add up to half an hour.
 const STALLED_DELAY: Duration = Duration::from_secs(300);
@@ -38,20 +42,50 @@ pub(in crate::consumer) fn second_runs<'a>(
     groups: &'a [OrderedGroup<'a>],
     results: &[RecordResult],
 ) -> Vec<Vec<&'a Entry<'a>>> {
-    if results.iter().all(|result| result.gap.is_none()) {
-        return Vec::new();
+    let mut waiting = waiting(groups, results, |_, _| true);
+    if !waiting.is_empty() {
+        let finished = entries(groups, results).filter(|(_, _, result)| !result.is_retried());
+        let advanced: HashSet<_> = finished.map(|(aggregate, ..)| aggregate).collect();
+        waiting.retain(|aggregate, _| advanced.contains(aggregate));
     }
-    let mut advanced = HashSet::new();
+    waiting.into_values().collect()
+}
+
+/// Returns in the same form the records whose item is catching up, and is about to reach them. Through the queue, it would
+/// advance by as little as one event a second.
+pub(in crate::consumer) fn nearly_due<'a>(
+    groups: &'a [OrderedGroup<'a>],
+    results: &[RecordResult],
+    now: Timestamp,
+) -> Vec<Vec<&'a Entry<'a>>> {
+    let is_near = |entry: &Entry<'_>, gap: Gap| {
+        entry.record.receive_count() > 1 && gap.missing <= NEAR && stalled_for(gap, Duration::MAX, now) < USUAL_STALL
+    };
+    waiting(groups, results, is_near).into_values().collect()
+}
+
+type Aggregate<'a> = (&'a String, &'a String);
+
+fn waiting<'a>(
+    groups: &'a [OrderedGroup<'a>],
+    results: &[RecordResult],
+    is_chosen: impl Fn(&Entry<'_>, Gap) -> bool,
+) -> BTreeMap<Aggregate<'a>, Vec<&'a Entry<'a>>> {
     let mut waiting: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
-    for entry in groups.iter().filter(|group| !group.is_fifo).flat_map(|group| &group.entries) {
-        let (Some(event), Some(result)) = (entry.event(), results.get(entry.index)) else { continue };
-        let aggregate = (&event.aggregate_type, &event.aggregate_id);
-        if !result.is_retried() {
-            advanced.insert(aggregate);
-        } else if let Some(gap) = result.gap {
+    for (aggregate, entry, result) in entries(groups, results) {
+        if let Some(gap) = result.gap.filter(|gap| result.is_retried() && is_chosen(entry, *gap)) {
             waiting.entry(aggregate).or_default().insert((gap.sequence, entry.index), entry);
         }
     }
-    waiting.retain(|aggregate, _| advanced.contains(aggregate));
-    waiting.into_values().map(|entries| entries.into_values().collect()).collect()
+    waiting.into_iter().map(|(aggregate, entries)| (aggregate, entries.into_values().collect())).collect()
+}
+
+fn entries<'a, 'r>(
+    groups: &'a [OrderedGroup<'a>],
+    results: &'r [RecordResult],
+) -> impl Iterator<Item = (Aggregate<'a>, &'a Entry<'a>, &'r RecordResult)> {
+    groups.iter().filter(|group| !group.is_fifo).flat_map(|group| &group.entries).filter_map(|entry| {
+        let event = entry.event()?;
+        Some(((&event.aggregate_type, &event.aggregate_id), entry, results.get(entry.index)?))
+    })
 }

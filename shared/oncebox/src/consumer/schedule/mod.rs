@@ -19,7 +19,7 @@ pub(crate) mod retry_delay;
 mod rounds;
 
 pub(super) use durations::Durations;
-pub(super) use gaps::second_runs;
+pub(super) use gaps::{NEAR_WAITS, nearly_due, second_runs};
 pub(super) use give_up::RetryLimits;
 pub(super) use retry_delay::Retry;
 pub(super) use rounds::{History, Rounds};

@@ -26,13 +26,16 @@ pub(super) const SQS_MAX_RECEIVES: u32 = 1000;
 /// How much later a message that stops the process is delivered again than those that waited for it.
 const AFTER_OTHERS: Duration = Duration::from_secs(30);
 /// How long an invocation needs at most to respond after its last record.
-pub(in crate::consumer) const RESPONSE_TIME: Duration = Duration::from_secs(5);
+pub(in crate::consumer) const RESPONSE_TIME: Duration = Duration::from_secs(10);
 /// How often a message that has not failed is delivered again at once. More would use up its receives.
 const MAX_QUICK_RETRIES: u32 = 10;
 
 /// A message that lost against others for a busy item waits between one and two times this part of its age. A growing
 /// backlog thereby leaves room for other messages, and the end of a backlog does not wait long.
 const BUSY_DELAY: f64 = 0.25;
+/// The greatest age that counts. An older message may be the one for which ordered events wait.
+const BUSY_AGE: Duration = Duration::from_secs(120);
+const SHORTEST_BUSY_DELAY: Duration = Duration::from_secs(5);
 
 /// When a message is delivered again.
 #[derive(Debug, Clone, Copy)]
@@ -85,7 +88,8 @@ pub(in crate::consumer) fn retries<'a>(
         _ if result.continues => Retry::In(result.min_retry_delay),
         Some(gap) => Retry::In(gaps::delay(gap, record.retried_for(now), window, now)),
         None if result.is_busy && record.receive_count() < deliveries(window, JITTER) / 2 => {
-            Retry::In(record.retried_for(now).mul_f64(BUSY_DELAY * (1.0 + fastrand::f64())).max(RESPONSE_TIME))
+            let age = record.retried_for(now).min(BUSY_AGE);
+            Retry::In(age.mul_f64(BUSY_DELAY * (1.0 + fastrand::f64())).max(SHORTEST_BUSY_DELAY))
         }
         None if has_failure || result.is_busy => Retry::After(result.min_retry_delay),
         None if advances && record.receive_count() < deliveries(window, JITTER) / 2 => Retry::AtOnce,

@@ -199,7 +199,12 @@ impl Database {
                 return group.members.iter().map(|_| None).collect();
             }
             Err(Refusal::Overflow) => group.halve(),
-            Err(Refusal::Failed(error)) => group.explain(error),
+            Err(Refusal::Failed(error)) => {
+                if error.is_definite() {
+                    self.pace.success(&items);
+                }
+                group.explain(error)
+            }
         };
         let name_tables = |(error, member): (Option<WriteError>, &Commit)| {
             Some(Err(error?.in_tables(member.actions.iter().filter_map(table_of))))
