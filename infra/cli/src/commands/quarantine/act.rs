@@ -8,7 +8,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
-use oncebox::operations::{Advice, Entry, Quarantine, QuarantineError};
+use oncebox::operations::{Advice, Entry, Quarantine, QuarantineError, Summary};
 use oncebox::quarantine::{QuarantinedMessage, Reason};
 use oncebox::telemetry::redacted_message;
 use oncebox::time::Deadline;
@@ -260,11 +260,13 @@ async fn carry_out_alone(
     let deadline = Deadline::after(aws.database.now(), TIMEOUT);
     let result = async {
         let mut call = pending_call(aws, system, &entry.message).await?;
-        // Copies share their call, and the other copy needs its request.
+        // Copies share their call, and the other copy needs its request. A message with several events is no copy, because
+        // an edit can have removed this event from it.
+        let is_copy = |other: &Summary| other.key != entry.key && !other.has_several_events();
         if verb == Verb::Discard
             && call.is_some()
             && let Some(key) = case.pk.strip_prefix(&format!("{}#", case.owner))
-            && quarantine.find(&case.owner, key).await?.len() > 1
+            && quarantine.find(&case.owner, key).await?.iter().any(is_copy)
         {
             call = None;
         }

@@ -122,10 +122,11 @@ pub(crate) async fn edit(
     }
     audit::record_repair(aws, table, &entry, &aws.user().await?, "edit").await?;
     let deadline = Deadline::after(aws.database.now(), TIMEOUT);
-    quarantine.replace(&entry, &message, deadline).await?;
+    // The call ends first. If the command stops in between, the entry still has the event, and the edit can be repeated.
     if let Some((calls, call)) = lost_call {
         calls.discard_call(&call, deadline).await.map_err(Failure::of("discard the call of the removed event"))?;
     }
+    quarantine.replace(&entry, &message, deadline).await?;
     Ok(Done { done: 1, ..done })
 }
 
