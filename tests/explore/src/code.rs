@@ -9,8 +9,8 @@ use futures::future::Either;
 use oncebox::call::{CallError, ClientCall, OnUnknown};
 use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::decode;
-use oncebox::dynamodb::Item;
-use oncebox::effect::{Change, Effects, Insert, Upsert, UpsertNext};
+use oncebox::dynamodb::{Item, Table};
+use oncebox::effect::{Change, Effects, Insert, OnConditionFailed, Upsert, UpsertNext};
 use oncebox::event::{Envelope, Message};
 use oncebox::http::{HttpCall, Provider, Request};
 use oncebox::inbox::Retention;
@@ -18,13 +18,16 @@ use oncebox_testing::{item, number, text};
 use serde_json::Value;
 
 use crate::message::{EVENTS, HANDLED, SOURCE, Start, UNHANDLED, event_named};
+use crate::mutants::Mutant;
 use crate::network::{Answer, Network};
 use crate::scenario::Scenario;
-use crate::world::{EFFECTS, INBOX, KEY_LIFETIME, PENDING_CALLS, QUARANTINE};
+use crate::world::{EFFECTS, ERA, INBOX, KEY_LIFETIME, PENDING_CALLS, QUARANTINE, START};
 
 pub(crate) const CONSUMER: &str = "shop";
 /// The item of a `Change`, which must exist.
 pub(crate) const CHANGED_ITEM: &str = "changed";
+/// The item from which `Handler::Subtract` takes, and what it has in the beginning.
+pub(crate) const STOCK: (&str, usize) = ("stock", 3);
 /// Longer than the default window plus the longest wait.
 pub(crate) const LONG_WINDOW_DAYS: u16 = 201;
 
@@ -35,6 +38,7 @@ const PROVIDERS: [&str; 2] = ["cards", "bank"];
 pub(crate) struct Code {
     pub(crate) handler: Handler,
     pub(crate) operation: Operation,
+    pub(crate) names_operation: bool,
     pub(crate) has_other_provider: bool,
     /// Whether the decoder names the subject.
     pub(crate) has_subject: bool,
@@ -50,6 +54,10 @@ pub(crate) enum Handler {
     Insert,
     Upsert,
     UpsertNext,
+    /// Takes one of the stock, unless less than this would be left. Such writes of a batch fold into one transaction.
+    Subtract {
+        floor: usize,
+    },
     Call(Client, Repeat),
 }
 
@@ -126,6 +134,7 @@ impl Code {
         Self {
             handler,
             operation: Operation::Capture,
+            names_operation: false,
             has_other_provider: false,
             has_subject: false,
             has_long_window: false,
@@ -145,6 +154,9 @@ impl Code {
         }
         if self.has_long_window {
             builder = builder.retention(Retention { inbox: LONG_WINDOW_DAYS, ..Retention::default() });
+            if scenario.mutant == Some(Mutant::TrustsRaisedWindow) {
+                builder = builder.inbox_window_raised(LONG_WINDOW_DAYS, START - ERA);
+            }
         }
         if self.is_only_in_item {
             builder = builder.remember_in_items_only();
@@ -153,7 +165,14 @@ impl Code {
             Start::CloudEvent | Start::OneAggregate => builder,
             Start::PlainJson | Start::ThreeEntities => {
                 let json = decode::json(SOURCE).id("/key").event_type("/kind").time("/at").sequence("/version");
-                builder.decode(if self.has_subject { json.subject("/entity") } else { json }.data("/data"))
+                builder.decode(
+                    match scenario.mutant {
+                        Some(Mutant::SortsUnrelatedCounters) => json.subject(decode::constant("all")),
+                        _ if self.has_subject => json.subject("/entity"),
+                        _ => json,
+                    }
+                    .data("/data"),
+                )
             }
             Start::TwoEvents | Start::OneUnhandled => builder.decode(decode::with(|message| {
                 Ok(serde_json::from_str::<Vec<Value>>(message.body())?.iter().map(envelope).collect::<Vec<_>>())
@@ -165,6 +184,7 @@ impl Code {
             Handler::Insert => builder.on_type(HANDLED, insert),
             Handler::Upsert => builder.on_type(HANDLED, upsert),
             Handler::UpsertNext => builder.on_unhandled(|_| None).on_type(HANDLED, upsert_next),
+            Handler::Subtract { floor } => builder.on_type(HANDLED, move |event, app| subtract(event, app, floor)),
             Handler::Call(Client::Sdk, _) => builder.on_type(HANDLED, call_sdk),
             Handler::Call(Client::Http, _) => {
                 let url = format!("https://{}.test", self.provider());
@@ -297,6 +317,11 @@ async fn upsert_next(event: Message<Value>, app: App) -> Result<UpsertNext> {
     Ok(Upsert::next(EFFECTS, key("versioned"), event.sequence().unwrap()).set("event_name", name).add("n", number(1)))
 }
 
+async fn subtract(event: Message<Value>, app: App, floor: usize) -> Result<Effects> {
+    let take = Table::new(EFFECTS, ["id"]).item(STOCK.0).subtract("available", 1).leaving_at_least(floor);
+    Ok(book(app.read(&event)?.0, None).apply_or(take, OnConditionFailed::Stale))
+}
+
 async fn call_http(event: Message<Value>, app: App) -> Result<Either<HttpCall, Effects>> {
     let (name, mood) = app.read(&event)?;
     let Some(operation) = app.operation(mood) else { return Ok(Either::Right(book(name, None))) };
@@ -314,45 +339,36 @@ async fn call_sdk(event: Message<Value>, app: App) -> Result<Either<ClientCall, 
     let (name, mood) = app.read(&event)?;
     let Some(operation) = app.operation(mood) else { return Ok(Either::Right(book(name, None))) };
     let (provider, on_unknown) = (app.code.provider(), app.code.on_unknown());
-    let sdk = Sdk { network: app.network, provider };
-    // Each operation has its own closure, as in a real handler.
-    let call = match (app.code.repeat(), operation) {
-        (Repeat::WithKey, Operation::Capture) => {
-            ClientCall::idempotent(provider, KEY_LIFETIME, name.to_owned(), |name, key| {
-                sdk.send(Operation::Capture, name, Some(key))
-            })
-        }
-        (Repeat::WithKey, Operation::Void) => {
-            ClientCall::idempotent(provider, KEY_LIFETIME, name.to_owned(), |name, key| {
-                sdk.send(Operation::Void, name, Some(key))
-            })
-        }
-        (_, Operation::Capture) => {
-            ClientCall::not_idempotent(provider, on_unknown, || sdk.send(Operation::Capture, name.to_owned(), None))
-        }
-        (_, Operation::Void) => {
-            ClientCall::not_idempotent(provider, on_unknown, || sdk.send(Operation::Void, name.to_owned(), None))
-        }
-    };
     let action = Action { provider, operation };
+    let sdk = Sdk { network: app.network, action };
+    // Each branch of a handler has its own closure. A deployment changes what a closure does.
+    let call = match (app.code.repeat(), mood) {
+        (Repeat::WithKey, Mood::CallsOtherOperation) => {
+            ClientCall::idempotent(provider, KEY_LIFETIME, name.to_owned(), |name, key| sdk.send(name, Some(key)))
+        }
+        (Repeat::WithKey, _) => {
+            ClientCall::idempotent(provider, KEY_LIFETIME, name.to_owned(), |name, key| sdk.send(name, Some(key)))
+        }
+        (_, Mood::CallsOtherOperation) => {
+            ClientCall::not_idempotent(provider, on_unknown, || sdk.send(name.into(), None))
+        }
+        _ => ClientCall::not_idempotent(provider, on_unknown, || sdk.send(name.into(), None)),
+    };
+    let call = if app.code.names_operation { call.operation(operation.name()) } else { call };
+
     Ok(Either::Left(call.then(move |_, _| ready(book_response(name, mood, &action)))))
 }
 
 /// A provider's client library, which retries a request that has a key.
 struct Sdk {
     network: Network,
-    provider: &'static str,
+    action: Action,
 }
 
 impl Sdk {
-    async fn send(
-        self,
-        operation: Operation,
-        event: String,
-        key: Option<String>,
-    ) -> std::result::Result<(), CallError> {
+    async fn send(self, event: String, key: Option<String>) -> std::result::Result<(), CallError> {
         let retries = key.is_some();
-        match self.network.call(&event, Action { provider: self.provider, operation }, key, retries).await {
+        match self.network.call(&event, self.action, key, retries).await {
             Answer::Done => Ok(()),
             Answer::Throttled => Err(CallError::not_executed("throttled")),
             Answer::Rejected => Err(CallError::rejected("invalid")),

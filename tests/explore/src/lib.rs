@@ -13,6 +13,7 @@
 //! | `world`, `outside`, `message` | rows, calls and message bodies |
 //! | `process`, `network` | one run of the library, and the faults of its requests |
 //! | `code`, `operator` | the user's consumer, and what the command-line tool does |
+//! | `mutants` | mistakes that the exploration must find |
 //! | `words` | histories as text |
 //!
 //! To add a step, add it to `Step` and to `Model::steps`. The compiler names the other places.
@@ -20,6 +21,7 @@
 mod code;
 mod message;
 mod metrics;
+mod mutants;
 mod network;
 mod operator;
 mod outside;
@@ -32,6 +34,7 @@ mod step;
 mod words;
 mod world;
 
+pub use mutants::Mutant;
 pub use rules::{Breach, Limit};
 pub use search::{Bounds, Report, Violation, explore};
 pub use step::Cause;

@@ -48,7 +48,12 @@ fn bounds() -> Result<Bounds, String> {
         Ok(text) if !text.is_empty() => text.parse().map_err(|_| format!("{name} must be a whole number")),
         _ => Ok(default),
     };
-    Ok(Bounds { depth: number("DEPTH", 6)?, faults: number("FAULTS", 1)?, only: env::var("ONLY").unwrap_or_default() })
+    Ok(Bounds {
+        depth: number("DEPTH", 6)?,
+        faults: number("FAULTS", 1)?,
+        only: env::var("ONLY").unwrap_or_default(),
+        mutant: None,
+    })
 }
 
 fn refuse(problem: &str) -> ExitCode {

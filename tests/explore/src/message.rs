@@ -39,8 +39,6 @@ pub(crate) struct Message {
     pub(crate) id: u32,
     /// The events that an operator has removed from this message's entry in quarantine.
     pub(crate) removed: [bool; EVENTS.len()],
-    /// Whether a fault has kept the consumer from acknowledging the message after it moved to quarantine.
-    pub(crate) is_unacknowledged: bool,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -146,7 +144,11 @@ pub(crate) fn without(body: &str, event: usize) -> String {
     json!(events).to_string()
 }
 
-/// Returns a body with other data.
+/// Returns a body with other data, or with the original data if it was edited before.
 pub(crate) fn corrected(body: &str) -> String {
-    body.replace("original", "corrected")
+    if body.contains("original") {
+        body.replace("original", "corrected")
+    } else {
+        body.replace("corrected", "original")
+    }
 }

@@ -32,7 +32,7 @@ pub(crate) enum Fault {
     RequestLost,
     /// The request is carried out, its response is lost, and its retries are refused.
     ResponseLost,
-    /// The response is lost, and the retry arrives.
+    /// The response to a write of the user's table is lost, and the retry arrives.
     ResponseLostOnce,
     /// The provider rejects the request as invalid.
     Rejected,
@@ -46,7 +46,7 @@ pub(crate) type Faults = Vec<(usize, Fault)>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Request {
     Read(Tables),
-    Write(Tables),
+    Write { tables: Tables, is_applied: bool },
     Call { client_retries: bool },
 }
 
@@ -71,18 +71,30 @@ pub(crate) struct Commit {
 
 impl Request {
     /// Returns the faults that can meet this request, besides a crash.
-    pub(crate) fn faults(self) -> &'static [Fault] {
+    pub(crate) fn faults(self) -> Vec<Fault> {
         use Fault::{Refused, Rejected, RequestLost, ResponseLost, ResponseLostOnce, RetryThrottled};
-        match self {
-            Self::Read(_) => &[RequestLost],
-            Self::Write(_) => &[Refused, RequestLost, ResponseLost, ResponseLostOnce],
-            Self::Call { client_retries: false } => &[Refused, RequestLost, ResponseLost, Rejected],
-            Self::Call { client_retries: true } => &[Refused, RequestLost, ResponseLost, Rejected, RetryThrottled],
-        }
+        let faults = match self {
+            Self::Read(_) => vec![(RequestLost, true)],
+            Self::Write { tables, is_applied } => vec![
+                (Refused, true),
+                (RequestLost, true),
+                // If a condition is false, a lost response leaves the same as a lost request.
+                (ResponseLost, is_applied),
+                (ResponseLostOnce, TABLES.into_iter().zip(tables).any(|table| table == (EFFECTS, true))),
+            ],
+            Self::Call { client_retries } => vec![
+                (Refused, true),
+                (RequestLost, true),
+                (ResponseLost, true),
+                (Rejected, true),
+                (RetryThrottled, client_retries),
+            ],
+        };
+        faults.into_iter().filter_map(|(fault, is_possible)| is_possible.then_some(fault)).collect()
     }
 
-    pub(crate) fn writes(self, table: &str) -> bool {
-        matches!(self, Self::Write(tables) if TABLES.iter().zip(tables).any(|(name, is_used)| is_used && *name == table))
+    pub(crate) fn has_effect(self) -> bool {
+        matches!(self, Self::Write { is_applied: true, .. } | Self::Call { .. })
     }
 }
 
@@ -98,6 +110,8 @@ struct Inner {
     effects: usize,
     ids: AtomicU32,
     faults: Faults,
+    /// Whether the other records of a batch go on while a write waits for its response.
+    is_concurrent: bool,
     log: Mutex<Log>,
 }
 
@@ -113,17 +127,16 @@ pub(crate) struct Log {
     /// The write whose retries are refused.
     blocked: Option<Vec<TransactWriteItem>>,
     has_crashed: bool,
-    has_written: bool,
 }
 
 impl Network {
-    pub(crate) fn new(world: &World, faults: Faults) -> Self {
+    pub(crate) fn new(world: &World, faults: Faults, is_concurrent: bool) -> Self {
         let store = MemoryStore::new().table(EFFECTS, ["id"]);
         for (table, row) in &world.rows {
             store.put_item(table, row.clone());
         }
         let (effects, ids, log) = (world.rows_of(EFFECTS).count(), FIRST_NEW_ID.into(), Mutex::default());
-        Self(Arc::new(Inner { store, era: world.era, now: world.now(), effects, ids, faults, log }))
+        Self(Arc::new(Inner { store, era: world.era, now: world.now(), effects, ids, faults, is_concurrent, log }))
     }
 
     pub(crate) fn database(&self) -> Database {
@@ -145,7 +158,9 @@ impl Network {
     /// Returns the world after the requests so far, or `None` if it is the same.
     pub(crate) fn changed_world(&self) -> Option<World> {
         let rows = |table| self.0.store.items(table).into_iter().map(move |row| (table, row));
-        self.log().has_written.then(|| World { era: self.0.era, rows: TABLES.into_iter().flat_map(rows).collect() })
+        let has_written =
+            self.log().requests.iter().any(|request| matches!(request, Request::Write { is_applied: true, .. }));
+        has_written.then(|| World { era: self.0.era, rows: TABLES.into_iter().flat_map(rows).collect() })
     }
 
     pub(crate) fn commits(&self) -> Vec<Commit> {
@@ -214,11 +229,14 @@ impl Network {
             return Err(refused());
         }
         let tables = TABLES.map(|name| actions.iter().any(|action| written_table(action) == Some(name)));
-        let fault = self.begin(Request::Write(tables)).await;
+        let fault = self.begin(Request::Write { tables, is_applied: false }).await;
         if matches!(fault, None | Some(Fault::ResponseLost | Fault::ResponseLostOnce)) {
             let result = write.await;
-            self.log().has_written |= result.is_ok();
+            *self.log().requests.last_mut().unwrap() = Request::Write { tables, is_applied: result.is_ok() };
             if fault.is_none() {
+                if self.0.is_concurrent {
+                    tokio::task::yield_now().await;
+                }
                 return result;
             }
         }

@@ -5,19 +5,20 @@ use std::sync::Arc;
 
 use oncebox::http::Response;
 use oncebox::operations::{
-    Entry, EntryKey, PendingCall, PendingCallError, PendingCalls, Quarantine, Replay, Resolution, Selection,
+    Advice, CallState, Entry, EntryKey, PendingCall, PendingCallError, PendingCalls, Quarantine, Replay, Resolution,
+    Selection,
 };
 use oncebox::outbox::Destination;
-use oncebox::quarantine::Reason;
-use oncebox::time::Deadline;
+
+use oncebox::time::{Clock, Deadline};
 use oncebox_testing::{MemoryPublisher, item, number, text};
 
 use crate::code::CONSUMER;
-use crate::message::{Content, EVENTS, HANDLED, corrected, without};
+use crate::message::{Content, EVENTS, HANDLED, corrected, events_in, without};
 use crate::network::Network;
 use crate::outside::Call;
 use crate::scenario::Scenario;
-use crate::world::{PENDING_CALLS, QUARANTINE, START, id_number};
+use crate::world::{PENDING_CALLS, QUARANTINE, Quarantined, START, id_number};
 
 /// What an operator does with an entry in quarantine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -26,7 +27,7 @@ pub(crate) enum Repair {
     /// Asks the provider, records its answer, and redrives the message.
     Resolve,
     Discard,
-    /// Edits the data.
+    /// Edits the data, or undoes that.
     Correct,
     /// Edits a message with several events, so that it no longer has this one.
     Remove(usize),
@@ -89,25 +90,48 @@ impl<'a> Tool<'a> {
         assert!(replayed.is_complete && replayed.published > 0 && replayed.failed.is_empty(), "{replayed:?}");
     }
 
-    pub(crate) async fn repair(&self, repair: Repair, key: &EntryKey, done: &[Call]) -> Result<()> {
+    async fn load(&self, key: &EntryKey) -> (Entry, Option<PendingCall>) {
         let entry = self.quarantine.load(key).await.unwrap().unwrap();
-        let call = match self.calls.find(&entry.message).await {
-            Ok(call) => Some(call),
-            Err(PendingCallError::NotFound | PendingCallError::OtherEvent) => None,
-            Err(error) => return Err(refusal(error)),
-        };
+        match self.calls.find(&entry.message).await {
+            Err(PendingCallError::NotFound | PendingCallError::OtherEvent) => (entry, None),
+            call => (entry, Some(call.unwrap())),
+        }
+    }
+
+    /// Returns the advice about the call of an entry, if it has one.
+    pub(crate) async fn advise(&self, key: &EntryKey) -> Option<Advice> {
+        let (entry, call) = self.load(key).await;
+        Some(call?.advice(entry.message.reason, self.network.now()))
+    }
+
+    /// Returns whether the pending call under the id of an entry was made for other data.
+    pub(crate) async fn finds_other_event(&self, key: &EntryKey) -> bool {
+        let entry = self.quarantine.load(key).await.unwrap().unwrap();
+        matches!(self.calls.find(&entry.message).await, Err(PendingCallError::OtherEvent))
+    }
+
+    /// `done` are the calls that the providers have carried out.
+    pub(crate) async fn repair(&self, repair: Repair, listed: &Quarantined, done: &[Call]) -> Result<()> {
+        let (entry, call) = self.load(&listed.key).await;
+        let advice = call.as_ref().map(|call| call.advice(entry.message.reason, self.network.now()));
         match repair {
-            Repair::Redrive
-                if entry.message.reason == Reason::Unknown
-                    && call.as_ref().is_some_and(|call| call.response.is_none()) =>
-            {
-                Err("the call must be resolved first".to_owned())
-            }
+            Repair::Redrive if advice == Some(Advice::AskProvider) => Err(refusal("the call must be resolved first")),
             Repair::Redrive => self.redrive(&entry).await,
-            Repair::Resolve => self.resolve(&entry, &call.ok_or("there is no call to resolve")?, done).await,
+            Repair::Resolve => {
+                let call = call.ok_or("there is no call to resolve")?;
+                let is_asked_for = |done: &Call| match call.sent_key() {
+                    Some(key) => done.key == Some(id_number(key)),
+                    None => done.event == listed.event,
+                };
+                let is_done = done.iter().any(is_asked_for);
+                let answer =
+                    if is_done { Resolution::Executed(Response::new(200, "")) } else { Resolution::NotExecuted };
+                self.calls.resolve(&call, answer, self.deadline).await.map_err(refusal)?;
+                self.redrive(&entry).await
+            }
             Repair::Discard => self.discard(&entry, call).await,
-            Repair::Correct => self.edit(&entry, corrected(&entry.message.body)).await,
-            Repair::Remove(event) => self.edit(&entry, without(&entry.message.body, event)).await,
+            Repair::Correct => self.edit(&entry, listed.event, corrected(&entry.message.body), call).await,
+            Repair::Remove(event) => self.edit(&entry, listed.event, without(&entry.message.body, event), call).await,
         }
     }
 
@@ -115,28 +139,28 @@ impl<'a> Tool<'a> {
         self.replay.redrive(&self.quarantine, entry, &self.queue, self.deadline).await.map_err(refusal)
     }
 
-    async fn resolve(&self, entry: &Entry, call: &PendingCall, done: &[Call]) -> Result<()> {
-        if call.response.is_none() {
-            // `oncebox trace` says to ask the provider for this key.
-            let is_known = done.iter().any(|done| done.key == Some(id_number(&call.idempotency_key)));
-            let answer = if is_known { Resolution::Executed(Response::new(200, "")) } else { Resolution::NotExecuted };
-            self.calls.resolve(call, answer, self.deadline).await.map_err(refusal)?;
-        }
-        self.redrive(entry).await
-    }
-
     async fn discard(&self, entry: &Entry, call: Option<PendingCall>) -> Result<()> {
-        // Copies share their call, which stays until the last of them is discarded.
+        // Copies share their call, which stays until the last of them is discarded. An edit can have removed the event from a
+        // message with several, so that is no copy.
         let copies = self.quarantine.find(CONSUMER, entry.message.event_key.as_ref().unwrap()).await.unwrap();
-        match call.filter(|_| copies.len() == 1) {
+        let has_copy = copies.iter().any(|other| other.key != entry.key && !other.has_several_events());
+        match call.filter(|_| !has_copy) {
             Some(call) => self.calls.discard(&call, &self.quarantine, entry, self.deadline).await.map_err(refusal),
             None => self.quarantine.remove(entry, self.deadline).await.map_err(refusal),
         }
     }
 
-    async fn edit(&self, entry: &Entry, body: String) -> Result<()> {
+    /// `call` is that of the event under which the entry is listed.
+    async fn edit(&self, entry: &Entry, listed: usize, body: String, call: Option<PendingCall>) -> Result<()> {
+        let is_running = call.as_ref().is_some_and(|call| call.state(self.network.now()) == CallState::InProgress);
+        if is_running || (call.is_some() && events_in(&body).contains(&listed)) {
+            return Err(refusal("the event has a call, so an edit can only remove it"));
+        }
         let mut message = entry.message.clone();
         message.body = body;
+        if let Some(call) = call {
+            self.calls.discard_call(&call, self.deadline).await.map_err(refusal)?;
+        }
         self.quarantine.replace(entry, &message, self.deadline).await.map(drop).map_err(refusal)
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use oncebox::consumer::Verdict;
 use oncebox::dynamodb::Store;
+use oncebox::operations::Advice;
 use oncebox::time::{Clock, Deadline};
 use oncebox_testing::{MemoryPublisher, SqsBatch};
 use tokio::runtime::{Builder, Runtime};
@@ -36,14 +37,17 @@ pub(crate) enum Task<'a> {
     DryRun(Code, Reading, &'a [Rc<Content>]),
     /// Acts on the entry at this position in quarantine. The providers tell an operator about these calls.
     Repair(Repair, usize, &'a [Call]),
+    /// Asks what to do about this entry.
+    Advise(usize),
     Replay,
     Arrive(&'a LateWrite),
     Erase,
     Wait(Duration),
+    ForgetMessage(u32),
 }
 
 /// What a process has done.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Outcome {
     pub(crate) faults: Faults,
     pub(crate) requests: Vec<Request>,
@@ -57,12 +61,22 @@ pub(crate) struct Outcome {
     pub(crate) lost: Vec<(usize, Late)>,
     /// The messages that it has sent to the queue.
     pub(crate) sent: Vec<Rc<Content>>,
+    /// The events under which it would have quarantined their messages without its last fault.
+    pub(crate) given_up: Vec<usize>,
     /// `None` after a crash.
     pub(crate) response: Option<Response>,
 }
 
+impl Outcome {
+    /// Returns the outcome of a step without requests.
+    fn new(snapshot: Rc<Snapshot>, ids: Vec<Id>) -> Self {
+        let (faults, requests, commits, calls, lost, sent, given_up, response) = Default::default();
+        Self { faults, requests, snapshot, ids, commits, calls, lost, sent, given_up, response }
+    }
+}
+
 /// What a process has said.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Response {
     /// One for each message.
     pub(crate) records: Vec<Record>,
@@ -70,9 +84,13 @@ pub(crate) struct Response {
     pub(crate) counted_unhandled: usize,
     /// Why the tool has done nothing.
     pub(crate) refusal: Option<String>,
+    /// What the tool advises, if that depends on a call.
+    pub(crate) advice: Option<Advice>,
+    /// Whether a discarded or removed event had other data than the pending call under its id.
+    pub(crate) is_other_event: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Record {
     pub(crate) verdict: Verdict,
     pub(crate) is_quarantined: bool,
@@ -82,7 +100,10 @@ pub(crate) struct Record {
 pub(crate) struct Processes<'a> {
     scenario: &'a Scenario,
     runtime: Runtime,
-    outcomes: HashMap<u64, Rc<Outcome>>,
+    invocations: usize,
+    /// Whether several events have shared a transaction.
+    pub(crate) has_folded: bool,
+    outcomes: HashMap<u64, Rc<[Rc<Outcome>]>>,
     snapshots: HashMap<u64, Rc<Snapshot>>,
 }
 
@@ -90,11 +111,18 @@ impl<'a> Processes<'a> {
     pub(crate) fn new(scenario: &'a Scenario) -> Self {
         metrics::install();
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
-        Self { scenario, runtime, outcomes: HashMap::new(), snapshots: HashMap::new() }
+        Self {
+            scenario,
+            runtime,
+            invocations: 0,
+            has_folded: false,
+            outcomes: HashMap::new(),
+            snapshots: HashMap::new(),
+        }
     }
 
     pub(crate) fn invocations(&self) -> usize {
-        self.outcomes.len()
+        self.invocations
     }
 
     pub(crate) fn snapshot(&mut self, world: World) -> (Rc<Snapshot>, Vec<Id>) {
@@ -103,44 +131,73 @@ impl<'a> Processes<'a> {
     }
 
     /// Returns the outcomes of a task with every combination of at most `faults` faults. The first has none.
-    pub(crate) fn run(&mut self, before: &Rc<Snapshot>, task: &Task<'_>, faults: usize) -> Vec<Rc<Outcome>> {
-        let key = fingerprint((&before.print, task));
-        let mut outcomes = vec![self.run_with(before, task, key, Faults::new())];
-        let mut next = 0;
-        while let Some(outcome) = outcomes.get(next).filter(|outcome| outcome.faults.len() < faults).cloned() {
-            for fault in further_faults(&outcome, task) {
-                outcomes.push(self.run_with(before, task, key, [&outcome.faults[..], &[fault]].concat()));
-            }
-            next += 1;
+    pub(crate) fn run(&mut self, before: &Rc<Snapshot>, task: &Task<'_>, faults: usize) -> Rc<[Rc<Outcome>]> {
+        let key = fingerprint((&before.print, task, faults));
+        if let Some(outcomes) = self.outcomes.get(&key) {
+            return Rc::clone(outcomes);
         }
-        outcomes
+        let mut outcomes = Vec::new();
+        if faults == 0 {
+            outcomes.push(Rc::new(self.run_without_faults(before, task)));
+        } else {
+            for fewer in self.run(before, task, faults - 1).iter() {
+                outcomes.push(Rc::clone(fewer));
+                for fault in further_faults(fewer, task).into_iter().filter(|_| fewer.faults.len() == faults - 1) {
+                    outcomes.push(Rc::new(self.run_with(before, task, fewer, fault)));
+                }
+            }
+        }
+        Rc::clone(self.outcomes.entry(key).or_insert(outcomes.into()))
     }
 
-    fn run_with(&mut self, before: &Rc<Snapshot>, task: &Task<'_>, key: u64, faults: Faults) -> Rc<Outcome> {
-        let key = fingerprint((key, &faults));
-        if let Some(outcome) = self.outcomes.get(&key) {
-            return Rc::clone(outcome);
-        }
+    fn run_without_faults(&mut self, before: &Rc<Snapshot>, task: &Task<'_>) -> Outcome {
+        let world = match *task {
+            Task::Erase => before.world.clone().erase_effects(),
+            Task::Wait(time) => before.world.clone().wait(time),
+            Task::ForgetMessage(id) => before.world.clone().forget_message(id),
+            _ => return self.invoke(before, task, Faults::new()),
+        };
+        let (snapshot, ids) = self.snapshot(world);
+        Outcome::new(snapshot, ids)
+    }
+
+    /// Returns the outcome with the faults of `fewer` and one more.
+    fn run_with(&mut self, before: &Rc<Snapshot>, task: &Task<'_>, fewer: &Outcome, fault: (usize, Fault)) -> Outcome {
+        let faults = [&fewer.faults[..], &[fault]].concat();
+        let outcome = match fault {
+            (0, Fault::Crash) => Outcome::new(Rc::clone(before), (0..before.print.ids).collect()),
+            (at, Fault::Crash)
+                if !fewer.requests[at..].iter().any(|request| request.has_effect()) && fewer.sent.is_empty() =>
+            {
+                Outcome { requests: fewer.requests[..at].to_vec(), response: None, ..fewer.clone() }
+            }
+            _ => self.invoke(before, task, faults.clone()),
+        };
+        let given_up = fewer.snapshot.quarantined.iter().map(|entry| entry.event).chain(fewer.given_up.clone());
+        Outcome { faults, given_up: given_up.collect(), ..outcome }
+    }
+
+    fn invoke(&mut self, before: &Rc<Snapshot>, task: &Task<'_>, faults: Faults) -> Outcome {
+        self.invocations += 1;
         let publisher = MemoryPublisher::default();
         let (network, mut response) = self.runtime.block_on(async {
-            let network = Network::new(&before.world, faults.clone());
+            let network = Network::new(&before.world, faults.clone(), self.scenario.floor().is_some());
             let mut work = pin!(work(self.scenario, before, task, network.clone(), &publisher));
             let response = poll_fn(|context| match work.as_mut().poll(context) {
                 _ if network.has_crashed() => Poll::Ready(None),
                 poll => poll.map(Some),
             })
             .await;
-            (network, response.filter(|_| faults.iter().all(|(_, fault)| *fault != Fault::Crash)))
+            (network, response)
         });
         let [applied, unhandled] = metrics::take(["Applied", "Unhandled"]);
         if let Some(response) = &mut response {
             (response.counted_applied, response.counted_unhandled) = (applied, unhandled);
         }
-        let world = match task {
-            Task::Erase => Some(before.world.clone().erase_effects()),
-            Task::Wait(time) => Some(before.world.clone().wait(*time)),
-            _ => network.changed_world(),
-        };
+        let mut world = network.changed_world();
+        if let (Some(mutant), Some(world)) = (self.scenario.mutant, &mut world) {
+            mutant.corrupt(task, &faults, world);
+        }
         let unchanged = || (Rc::clone(before), (0..before.print.ids).collect());
         let (snapshot, ids) = world.map_or_else(unchanged, |world| self.snapshot(world));
         let Log { requests, calls, lost_calls, lost_writes, .. } = network.take_log();
@@ -150,9 +207,8 @@ impl<'a> Processes<'a> {
         });
         let lost = lost_calls.into_iter().map(|(at, call)| (at, Late::Call(call))).chain(lost_writes).collect();
         let (commits, sent) = (network.commits(), operator::sent(&publisher));
-        let outcome = Rc::new(Outcome { faults, requests, snapshot, ids, commits, calls, lost, sent, response });
-        self.outcomes.insert(key, Rc::clone(&outcome));
-        outcome
+        self.has_folded |= commits.len() > requests.iter().filter(|request| request.has_effect()).count();
+        Outcome { faults, requests, snapshot, ids, commits, calls, lost, sent, given_up: Vec::new(), response }
     }
 }
 
@@ -164,17 +220,19 @@ fn further_faults(outcome: &Outcome, task: &Task<'_>) -> Faults {
     }
     let requests = &outcome.requests;
     for at in outcome.faults.last().map_or(0, |(at, _)| at + 1)..=requests.len() {
-        // A crash after a read leaves the same as one before it.
-        let follows_read = at > 0 && matches!(requests[at - 1], Request::Read(_));
+        // A crash after a request without an effect leaves the same as one before it.
+        let is_new_point = at == 0 || requests[at - 1].has_effect();
         match task {
             Task::Deliver(..) => {
-                faults.extend((!follows_read).then_some((at, Fault::Crash)));
-                let others = requests.get(at).map_or(&[][..], |request| request.faults());
-                faults.extend(others.iter().map(|fault| (at, *fault)));
+                faults.extend(is_new_point.then_some((at, Fault::Crash)));
+                faults
+                    .extend(requests.get(at).into_iter().flat_map(|request| request.faults()).map(|fault| (at, fault)));
             }
             // The tool can be interrupted, for example after it has sent a message and before it removes the entry.
-            Task::Repair(..) if matches!(requests.get(at), Some(Request::Write(_))) => faults.push((at, Fault::Crash)),
-            Task::Repair(..) | Task::DryRun(..) | Task::Replay | Task::Arrive(_) | Task::Erase | Task::Wait(_) => {}
+            Task::Repair(..) if matches!(requests.get(at), Some(Request::Write { .. })) => {
+                faults.push((at, Fault::Crash))
+            }
+            _ => {}
         }
     }
     faults
@@ -207,14 +265,20 @@ async fn work(
         }
         Task::Repair(repair, entry, calls) => {
             let tool = operator::Tool::new(scenario, &network, publisher, deadline);
-            response.refusal = tool.repair(*repair, &before.quarantined[*entry].key, calls).await.err();
+            response.is_other_event = matches!(repair, Repair::Discard | Repair::Remove(_))
+                && tool.finds_other_event(&before.quarantined[*entry].key).await;
+            response.refusal = tool.repair(*repair, &before.quarantined[*entry], calls).await.err();
+        }
+        Task::Advise(entry) => {
+            let tool = operator::Tool::new(scenario, &network, publisher, deadline);
+            response.advice = tool.advise(&before.quarantined[*entry].key).await;
         }
         Task::Replay => operator::Tool::new(scenario, &network, publisher, deadline).replay().await,
         Task::Arrive(LateWrite { write, ids, is_overdue }) => {
-            // Nobody waits for the result.
+            // Its sender has stopped waiting for the result.
             let _ = network.transact(write.actions(ids, PAST_LEASE * u32::from(*is_overdue)), "late").await;
         }
-        Task::Erase | Task::Wait(_) => {}
+        Task::Erase | Task::Wait(_) | Task::ForgetMessage(_) => unreachable!("this needs no process"),
     }
     response
 }

@@ -1,10 +1,12 @@
 //! Rule 4: what happens after the faults have ended, if an operator follows the documentation.
 
-use crate::code::{Handler, Reading};
+use oncebox::operations::Advice;
 
+use crate::code::{Handler, Reading};
 use crate::operator::Repair;
+use crate::process::Task;
 use crate::rules::Limit;
-use crate::step::{State, Step, Wait};
+use crate::step::{Model, State, Step, Wait};
 use crate::world::Quarantined;
 
 /// Steps after which an event counts as never finished.
@@ -18,7 +20,7 @@ pub(crate) enum Next {
     Excused(Limit),
 }
 
-pub(crate) fn next(state: &State) -> Next {
+pub(crate) fn next(model: &mut Model<'_>, state: &State) -> Next {
     let step = |step| Next::Steps(vec![step], None);
     let is_missing = |event: usize| state.fates[event].is_given_up && state.fates[event].commits == 0;
     let queued = state.queue.iter().map(|message| message.content.events[0]);
@@ -34,28 +36,28 @@ pub(crate) fn next(state: &State) -> Next {
     } else if state.can_wait(Wait::Lease) {
         step(Step::Wait(Wait::Lease))
     } else if let Some(entry) = state.snapshot.quarantined.first() {
-        let repairs = advice(state, entry);
-        let gives_up = matches!(repairs[0], Repair::Discard | Repair::Remove(_));
-        let steps = repairs.into_iter().map(|repair| Step::Repair(repair, 0));
-        Next::Steps(steps.collect(), gives_up.then_some(Limit::FinishedByOperator))
+        let asked = model.processes.run(&state.snapshot, &Task::Advise(0), 0);
+        let repair = advised_repair(state, entry, asked[0].response.as_ref().unwrap().advice);
+        let gives_up = matches!(repair, Repair::Discard | Repair::Remove(_));
+        Next::Steps(vec![Step::Repair(repair, 0)], gives_up.then_some(Limit::FinishedByOperator))
     } else {
         Next::Steps(vec![Step::Deliver { first: 0, count: state.queue.len() }, Step::Wait(Wait::RetryWindow)], None)
     }
 }
 
 /// Returns what tool, error and documentation say to do about an entry.
-fn advice(state: &State, entry: &Quarantined) -> Vec<Repair> {
-    let Quarantined { event, ref events, .. } = *entry;
-    let is_outdated_copy = entry.names_other_event && state.fates[event].commits > 0;
-    if entry.reason == "unknown" {
-        vec![Repair::Resolve, Repair::Redrive]
-    } else if entry.reason == "too_old" || entry.advises_discard || is_outdated_copy {
-        vec![match events.len() {
-            1 if *events != [event] => Repair::Redrive,
-            1 => Repair::Discard,
-            _ => Repair::Remove(event),
-        }]
-    } else {
-        vec![Repair::Redrive]
+fn advised_repair(state: &State, entry: &Quarantined, advice: Option<Advice>) -> Repair {
+    let give_up = if entry.events.len() > 1 { Repair::Remove(entry.event) } else { Repair::Discard };
+    let fate = &state.fates[entry.event];
+    match advice {
+        Some(Advice::AskProvider) => Repair::Resolve,
+        // An edit has removed the event that failed.
+        _ if !entry.events.contains(&entry.event) => Repair::Redrive,
+        Some(Advice::Discard) => give_up,
+        _ if entry.reason == "too_old" || entry.advises_discard => give_up,
+        // The error says to undo the edit. The other content of an edited event is outdated.
+        None if entry.names_other_event && entry.is_corrected && fate.commits == 0 => Repair::Correct,
+        None if entry.names_other_event && fate.is_corrected => give_up,
+        _ => Repair::Redrive,
     }
 }

@@ -10,19 +10,23 @@ use std::time::Duration;
 use oncebox::consumer::Verdict;
 use oncebox::inbox::Retention;
 
-use crate::code::{Action, Client, Handler, Repeat};
-use crate::message::{Content, Message};
+use crate::code::{Action, Client, Handler, Repeat, STOCK};
+use crate::message::{Content, Message, Start};
+use crate::network::Commit;
 use crate::operator::Repair;
+use crate::outside::Late;
 use crate::process::{Outcome, Record, Response};
 use crate::scenario::Scenario;
 use crate::step::{State, Step, Transition};
-use crate::world::{ERA, INBOX, Quarantined};
+use crate::world::{EFFECTS, ERA, INBOX, Quarantined, number};
 
 /// A way to break a rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Breach {
     /// An effect is committed twice.
     CommittedTwice,
+    /// An item does not have the sum of the committed additions, or is below its floor.
+    WrongSum,
     /// A provider carries out two calls for one event.
     CalledTwice,
     /// An effect is committed out of the promised order.
@@ -56,10 +60,16 @@ pub enum Limit {
     OnlyInItem,
     /// Without an inbox row, a duplicate counts as applied if the response to its write is lost.
     UnconfirmedWriteCountsAsApplied,
-    /// A FIFO group continues after a message has moved to quarantine.
+    /// A FIFO group continues after the consumer has given up on an event, which moves to quarantine.
     QuarantineEndsOrder,
-    /// A message that a fault leaves in the queue after it moved to quarantine is a separate copy.
-    UnacknowledgedCopy,
+    /// After a deployment, the operation of a client is known only by its name.
+    UnnamedOperation,
+    /// A version whose handler never calls can commit while another version makes the call.
+    OverlappingVersions,
+    /// A repair cannot stop a request that is under way. No call is resolved in that time, and a write can still commit.
+    RequestUnderWay,
+    /// A discard or an edit ends only the call of the event under which its message is listed.
+    CallOfUnlistedEvent,
     /// The events of `Upsert::next` wait for one that an operator has given up.
     GapOfRemovedEvent,
     /// The advice is to check or correct the data and to discard the message.
@@ -78,6 +88,7 @@ pub(crate) struct Fate {
     pub(crate) commits: usize,
     /// The call whose effects were committed.
     booked: Option<Action>,
+    /// Whether it was in quarantine, or on its way there when a later event sent a write that is late.
     was_quarantined: bool,
     /// Whether the event exists with two contents.
     pub(crate) is_corrected: bool,
@@ -85,7 +96,9 @@ pub(crate) struct Fate {
     pub(crate) is_given_up: bool,
     /// Whether its call had been sent by then.
     is_barred: bool,
-    /// Whether only its item remembered it, and was erased.
+    /// Whether its message was listed under another event then.
+    was_unlisted: bool,
+    /// Whether its item was erased, on which a write without an inbox row relies.
     is_forgotten: bool,
 }
 
@@ -94,12 +107,20 @@ fn record_repair(repair: Repair, entry: &Quarantined, outcome: &Outcome, state: 
     if outcome.response.as_ref().is_some_and(|response| response.refusal.is_some()) {
         return;
     }
+    if repair == Repair::Resolve {
+        // The operator takes up the call again, even if an edit has removed its event from this message.
+        state.fates[entry.event].is_barred = false;
+    }
+    let is_same = |other: &Quarantined| {
+        other.key == entry.key && other.events == entry.events && other.is_corrected == entry.is_corrected
+    };
+    let is_untouched = state.snapshot.quarantined.iter().any(is_same);
     for &event in &entry.events {
         let fate = &mut state.fates[event];
         match repair {
             Repair::Redrive | Repair::Resolve => (fate.is_given_up, fate.is_barred) = (false, false),
-            // These are one write, which an interrupted tool has not sent.
-            _ if outcome.response.is_none() => {}
+            // The tool was interrupted.
+            _ if is_untouched => {}
             Repair::Correct => fate.is_corrected = true,
             Repair::Remove(other) if other != event => {}
             Repair::Discard | Repair::Remove(_) => {
@@ -107,7 +128,10 @@ fn record_repair(repair: Repair, entry: &Quarantined, outcome: &Outcome, state: 
                     state.outside.calls.iter().chain(state.outside.late_call()).any(|call| call.event == event);
                 let is_last = !state.snapshot.quarantined.iter().any(|other| other.events.contains(&event));
                 fate.is_given_up = true;
-                fate.is_barred |= is_sent && is_last;
+                let is_other_event = outcome.response.as_ref().is_some_and(|response| response.is_other_event);
+                if is_sent && is_last && !is_other_event && !fate.is_barred {
+                    (fate.is_barred, fate.was_unlisted) = (true, event != entry.event);
+                }
                 let same = state.queue.iter_mut().filter(|message| message.id == entry.message_id);
                 same.for_each(|message| message.removed[event] = true);
             }
@@ -125,12 +149,21 @@ impl Judge<'_> {
         for event in state.snapshot.quarantined.iter().flat_map(|entry| &entry.events) {
             state.fates[*event].was_quarantined = true;
         }
+        if self.0.start == Start::TwoEvents
+            && matches!(state.outside.late, Some(Late::Write(_)))
+            && before.outside.late.is_none()
+        {
+            outcome.given_up.iter().for_each(|event| state.fates[*event].was_quarantined = true);
+        }
         for commit in &outcome.commits {
             state.fates[commit.event].commits += 1;
             state.fates[commit.event].booked = commit.booked;
         }
         match step {
-            Step::Erase if before.world().rows_of(INBOX).next().is_none() => {
+            Step::Erase
+                if before.world().rows_of(INBOX).next().is_none()
+                    || matches!(&before.outside.late, Some(Late::Write(late)) if !late.write.has_inbox_row()) =>
+            {
                 state.fates.iter_mut().for_each(|fate| fate.is_forgotten |= fate.commits > 0);
             }
             Step::Repair(repair, entry) => record_repair(repair, &before.snapshot.quarantined[entry], outcome, state),
@@ -149,10 +182,10 @@ impl Judge<'_> {
                 (fate.is_given_up, fate.is_barred) = (false, false);
                 state.queue.iter_mut().for_each(|message| message.removed[event] = false);
             }
+            fate.was_unlisted &= fate.is_barred;
         }
         if state.fates[..=last].iter().all(|fate| fate.commits > 0) {
             state.fates.iter_mut().for_each(|fate| fate.was_quarantined = false);
-            state.queue.iter_mut().for_each(|message| message.is_unacknowledged = false);
         }
     }
 
@@ -165,18 +198,19 @@ impl Judge<'_> {
         };
         let mut findings = Vec::new();
         let mut commits = before.fates.each_ref().map(|fate| fate.commits);
-        for event in outcome.commits.iter().map(|commit| commit.event) {
+        for &Commit { event, booked } in &outcome.commits {
             if commits[event] > 0 {
                 findings.push(self.unless_forgotten(state, event, Breach::CommittedTwice));
             } else {
-                findings.extend(self.order(state, &commits, event));
-                findings.extend(removal(before, batch, event));
+                findings.extend(self.order(before, outcome, &commits, event));
+                findings.extend(removal(before, batch, event, booked));
             }
             commits[event] += 1;
         }
         for event in 0..self.0.start.handled() {
-            findings.extend(self.calls(state, event));
+            findings.extend(self.calls(state, *step, event));
         }
+        findings.extend(self.stock(state));
         if let Some(response) = outcome.response.as_ref().filter(|_| !batch.is_empty()) {
             for (message, record) in batch.iter().zip(&response.records) {
                 findings.extend(self.verdict(state, outcome, message, record));
@@ -211,11 +245,12 @@ impl Judge<'_> {
         &content.events[..content.events.partition_point(|event| *event < self.0.start.handled())]
     }
 
-    /// Returns whether each event is applied, or outdated by a newer version of its item.
+    /// Returns whether each event is applied, outdated by a newer version of its item, or too late for the stock.
     fn are_settled(self, state: &State, events: &[usize]) -> bool {
         let keeps_newest = self.0.has(|handler| handler == Handler::Upsert);
         let is_outdated = |event: usize| keeps_newest && state.fates[event..].iter().any(|fate| fate.commits > 0);
-        events.iter().all(|event| state.fates[*event].commits > 0 || is_outdated(*event))
+        let is_sold_out = self.0.floor().is_some_and(|floor| total_commits(state) + floor >= STOCK.1);
+        is_sold_out || events.iter().all(|event| state.fates[*event].commits > 0 || is_outdated(*event))
     }
 
     fn unless_forgotten(self, state: &State, event: usize, breach: Breach) -> Finding {
@@ -223,27 +258,51 @@ impl Judge<'_> {
     }
 
     /// Checks the first commit of an event. `commits` are those before it.
-    fn order(self, state: &State, commits: &[usize], event: usize) -> Option<Finding> {
+    fn order(self, before: &State, outcome: &Outcome, commits: &[usize], event: usize) -> Option<Finding> {
         let mut overtaken = (0..event).filter(|earlier| commits[*earlier] == 0).peekable();
         let broken = Finding::Broken(Breach::OutOfOrder);
-        match state.code.handler {
+        let is_given_up = |earlier: usize| {
+            // A message with several events moves to quarantine only after the last of them.
+            let is_on_its_way = self.0.start == Start::TwoEvents && outcome.given_up.contains(&earlier);
+            let is_stored = outcome.snapshot.quarantined.iter().any(|entry| entry.events.contains(&earlier));
+            before.fates[earlier].was_quarantined || is_stored || is_on_its_way
+        };
+        match before.code.handler {
             Handler::Upsert => commits[event..].iter().any(|commits| *commits > 0).then_some(broken),
             Handler::UpsertNext => overtaken.next().map(|_| broken),
             _ if !self.0.is_fifo || overtaken.peek().is_none() => None,
-            _ if overtaken.all(|earlier| state.fates[earlier].was_quarantined) => {
-                Some(Finding::Excused(Limit::QuarantineEndsOrder))
-            }
+            _ if overtaken.all(is_given_up) => Some(Finding::Excused(Limit::QuarantineEndsOrder)),
             _ => Some(broken),
         }
     }
 
-    fn calls(self, state: &State, event: usize) -> Option<Finding> {
+    /// Checks that the stock has lost one for each commit, and is above its floor.
+    fn stock(self, state: &State) -> Option<Finding> {
+        let floor = self.0.floor()?;
+        let available = state.world().rows_of(EFFECTS).find_map(|row| number(row, "available"));
+        let expected = STOCK.1.checked_sub(total_commits(state)).filter(|left| *left >= floor);
+        (expected.is_none() || available != expected.and_then(|left| left.try_into().ok()))
+            .then_some(Finding::Broken(Breach::WrongSum))
+    }
+
+    fn calls(self, state: &State, step: Step, event: usize) -> Option<Finding> {
         let fate = &state.fates[event];
         let mut calls = state.outside.calls_of(event).map(|call| call.action).peekable();
         let (first, is_repeated) = (calls.next(), calls.peek().is_some());
         let may_repeat = self.0.has(|handler| handler == Handler::Call(Client::Http, Repeat::SendAgain));
-        if is_repeated && !(may_repeat && calls.all(|call| Some(call) == first)) {
+        let is_unnamed = matches!(state.code.handler, Handler::Call(Client::Sdk, _)) && !state.code.names_operation;
+        let is_redeployed = self.0.versions.iter().any(|code| code.operation != state.code.operation);
+        if is_unnamed && is_redeployed && !is_repeated && fate.commits > 0 && fate.booked != first {
+            Some(Finding::Excused(Limit::UnnamedOperation))
+        } else if is_repeated && !(may_repeat && calls.all(|call| Some(call) == first)) {
             Some(Finding::Broken(Breach::CalledTwice))
+        } else if step == Step::Arrive
+            && fate.commits > 0
+            && fate.booked.is_none()
+            && first.is_some()
+            && self.0.has(|handler| !handler.is_call())
+        {
+            Some(Finding::Excused(Limit::OverlappingVersions))
         } else if fate.commits > 0 && fate.booked != first {
             Some(Finding::Broken(Breach::WronglyBooked))
         } else {
@@ -254,10 +313,20 @@ impl Judge<'_> {
     fn verdict(self, state: &State, outcome: &Outcome, message: &Message, record: &Record) -> Option<Finding> {
         let events = self.handled_in(&message.content);
         let has_commit = outcome.commits.iter().any(|commit| events.contains(&commit.event));
+        let is_stored = |event: &usize| state.snapshot.quarantined.iter().any(|entry| entry.events.contains(event));
         let is_unconfirmed = state.code.is_only_in_item && !outcome.faults.is_empty();
         let is_true = match record.verdict {
             Verdict::Applied if !has_commit && is_unconfirmed && self.are_settled(state, events) => {
                 return Some(Finding::Excused(Limit::UnconfirmedWriteCountsAsApplied));
+            }
+            Verdict::AlreadyQuarantined => {
+                let is_elsewhere = |event: &usize| {
+                    is_stored(event)
+                        || state.fates[*event].is_given_up
+                        || state.queue.iter().any(|other| other.content.events.contains(event))
+                };
+                let is_true = events.iter().all(|event| self.are_settled(state, &[*event]) || is_elsewhere(event));
+                return (!is_true).then_some(Finding::Broken(Breach::FalseVerdict));
             }
             Verdict::Applied => has_commit,
             Verdict::Unhandled => events.is_empty(),
@@ -267,7 +336,7 @@ impl Judge<'_> {
             Verdict::Unknown(_) => self.0.has(Handler::is_call),
             _ => true,
         };
-        let is_stored = |event: &usize| state.snapshot.quarantined.iter().any(|entry| entry.events.contains(event));
+
         let is_safe = |event: &usize| self.are_settled(state, &[*event]) || (record.is_quarantined && is_stored(event));
         (!is_true || !(record.is_retried || events.iter().all(is_safe)))
             .then_some(Finding::Broken(Breach::FalseVerdict))
@@ -288,26 +357,34 @@ impl Judge<'_> {
     fn counts(self, state: &State, outcome: &Outcome, batch: &[Message], response: &Response) -> Option<Finding> {
         let unhandled = |message: &Message| message.content.events.len() - self.handled_in(&message.content).len();
         let records = batch.iter().zip(&response.records);
-        let dropped = records.filter(|(_, record)| !record.is_retried && !record.is_quarantined);
+        let dropped = records.filter(|(_, record)| {
+            !record.is_retried && !record.is_quarantined && record.verdict != Verdict::AlreadyQuarantined
+        });
         let unhandled = dropped.map(|(message, _)| unhandled(message)).sum()..=batch.iter().map(unhandled).sum();
-        // After a fault, the consumer may not know of its own commit.
+        // After a fault, the consumer may not know of its own transaction.
         let (commits, faults) = (outcome.commits.len(), outcome.faults.len());
-        let applied = commits.saturating_sub(faults)..=commits + if state.code.is_only_in_item { faults } else { 0 };
+        let applied = commits.saturating_sub(faults * if self.0.floor().is_some() { batch.len() } else { 1 })
+            ..=commits + if state.code.is_only_in_item { faults } else { 0 };
         let is_true = applied.contains(&response.counted_applied) && unhandled.contains(&response.counted_unhandled);
         (!is_true).then_some(Finding::Broken(Breach::FalseCount))
     }
 }
 
+fn total_commits(state: &State) -> usize {
+    state.fates.iter().map(|fate| fate.commits).sum()
+}
+
 /// Checks that the first commit of an event undoes no decision of an operator.
-fn removal(before: &State, batch: &[Message], event: usize) -> Option<Finding> {
+fn removal(before: &State, batch: &[Message], event: usize, booked: Option<Action>) -> Option<Finding> {
     let sources: Vec<_> = batch.iter().filter(|message| message.content.events.contains(&event)).collect();
-    if before.fates[event].is_barred {
-        Some(Finding::Broken(Breach::GivenUpCallApplied))
-    } else if sources.is_empty() || !sources.iter().all(|message| message.removed[event]) {
-        None
-    } else if sources.iter().any(|message| message.is_unacknowledged) {
-        Some(Finding::Excused(Limit::UnacknowledgedCopy))
-    } else {
+    let fate = &before.fates[event];
+    if !sources.is_empty() && sources.iter().all(|message| message.removed[event]) {
         Some(Finding::Broken(Breach::RemovalUndone))
+    } else if sources.is_empty() && fate.is_given_up && (!fate.is_barred || booked.is_none()) {
+        Some(Finding::Excused(Limit::RequestUnderWay))
+    } else if fate.was_unlisted {
+        Some(Finding::Excused(Limit::CallOfUnlistedEvent))
+    } else {
+        fate.is_barred.then_some(Finding::Broken(Breach::GivenUpCallApplied))
     }
 }

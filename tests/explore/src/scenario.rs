@@ -2,6 +2,7 @@
 
 use crate::code::{Client, Code, Handler, Mood, Operation, Reading, Repeat};
 use crate::message::Start;
+use crate::mutants::Mutant;
 
 /// One system. Its histories can deploy any of its versions, and change to any of its readings, in any order.
 #[derive(Debug, Clone)]
@@ -12,6 +13,7 @@ pub(crate) struct Scenario {
     pub(crate) versions: Vec<Code>,
     /// The first one is what the handler reads at the start.
     pub(crate) readings: Vec<Reading>,
+    pub(crate) mutant: Option<Mutant>,
 }
 
 const EFFECTS: [Handler; 5] =
@@ -29,7 +31,7 @@ impl Scenario {
     }
 
     fn new(start: Start, is_fifo: bool, code: Code) -> Self {
-        Self { start, is_fifo, versions: vec![code], readings: vec![Reading::USUAL] }
+        Self { start, is_fifo, versions: vec![code], readings: vec![Reading::USUAL], mutant: None }
     }
 
     fn deploying(mut self, versions: impl IntoIterator<Item = Code>) -> Self {
@@ -40,6 +42,11 @@ impl Scenario {
     fn reading(mut self, readings: impl IntoIterator<Item = Reading>) -> Self {
         self.readings.extend(readings);
         self
+    }
+
+    /// Returns the floor of the stock, if the writes of a batch can fold.
+    pub(crate) fn floor(&self) -> Option<usize> {
+        if let Handler::Subtract { floor } = self.versions[0].handler { Some(floor) } else { None }
     }
 
     pub(crate) fn has(&self, handler: impl Fn(Handler) -> bool) -> bool {
@@ -74,15 +81,23 @@ fn calls() -> Vec<Scenario> {
         let code = Code::new(handler);
         let one = |start, is_fifo| Scenario::new(start, is_fifo, code);
         all.push(one(Start::CloudEvent, false).reading(moods.map(|mood| Reading::of(0, mood))));
-        all.push(one(Start::CloudEvent, false).deploying([
+        // After a deployment, only its name tells the operation of a client.
+        let named = Code { names_operation: matches!(handler, Handler::Call(Client::Sdk, _)), ..code };
+        all.push(Scenario::new(Start::CloudEvent, false, named).deploying([
             Code::new(Handler::Effects),
-            Code { operation: Operation::Void, ..code },
-            Code { has_other_provider: true, ..code },
+            Code { operation: Operation::Void, ..named },
+            Code { has_other_provider: true, ..named },
         ]));
         let changed = [Code { has_subject: true, ..code }, Code { has_long_window: true, ..code }];
-        all.push(one(Start::PlainJson, false).deploying(changed));
+        if [HTTP_WITH_KEY, SDK_WITHOUT_KEY].contains(&handler) {
+            all.push(one(Start::PlainJson, false).deploying(changed));
+        }
         all.push(one(Start::CloudEvent, true));
     }
+    let unnamed = Code::new(SDK_WITHOUT_KEY);
+    all.push(
+        Scenario::new(Start::CloudEvent, true, unnamed).deploying([Code { operation: Operation::Void, ..unnamed }]),
+    );
     let kinds = [HTTP_WITHOUT_KEY, SDK_WITH_KEY, SDK_WITHOUT_KEY].map(Code::new);
     all.push(Scenario::new(Start::CloudEvent, false, Code::new(HTTP_WITH_KEY)).deploying(kinds));
     all
@@ -109,6 +124,8 @@ fn several_messages() -> Vec<Scenario> {
         three(Start::OneAggregate, true, Handler::Effects).reading(refused),
         three(Start::OneAggregate, true, Handler::UpsertNext).reading(refused),
         three(Start::OneAggregate, false, Handler::Upsert),
+        three(Start::OneAggregate, false, Handler::Subtract { floor: 0 }),
+        three(Start::OneAggregate, false, Handler::Subtract { floor: 1 }),
         three(Start::ThreeEntities, true, Handler::Effects)
             .deploying([Code { has_subject: true, ..Code::new(Handler::Effects) }]),
     ]

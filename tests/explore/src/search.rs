@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Mutex;
 use std::thread;
 
+use crate::mutants::Mutant;
 use crate::process::Task;
 use crate::recovery::{self, Next};
 use crate::rules::{Breach, Finding, Judge, Limit};
@@ -22,6 +23,8 @@ pub struct Bounds {
     pub faults: usize,
     /// Selects the scenarios whose names contain this text.
     pub only: String,
+    /// A mistake that is added to the library.
+    pub mutant: Option<Mutant>,
 }
 
 /// The result of an exploration.
@@ -33,6 +36,8 @@ pub struct Report {
     pub states: usize,
     /// How often the library ran.
     pub invocations: usize,
+    /// Whether several events have shared a transaction.
+    pub has_folded: bool,
     /// The limits that have excused a history.
     pub limits: BTreeSet<Limit>,
     /// The shortest history of each kind.
@@ -55,6 +60,7 @@ pub struct Violation {
 /// Explores every history within `bounds` on all cores. `progress` gets the name and the result of each scenario.
 pub fn explore(bounds: &Bounds, progress: impl Fn(&str, &Report) + Sync) -> Report {
     let scenarios = Scenario::all().into_iter().filter(|scenario| scenario.to_string().contains(&bounds.only));
+    let scenarios = scenarios.map(|scenario| Scenario { mutant: bounds.mutant, ..scenario });
     let (scenarios, total) = (Mutex::new(scenarios), Mutex::new(Report::default()));
     let next = || scenarios.lock().unwrap().next();
     let work = || {
@@ -79,6 +85,7 @@ impl Report {
         self.scenarios += other.scenarios;
         self.states += other.states;
         self.invocations += other.invocations;
+        self.has_folded |= other.has_folded;
         self.limits.extend(other.limits);
         self.violations.extend(other.violations);
     }
@@ -161,6 +168,7 @@ impl<'a> Search<'a> {
             scenarios: 1,
             states: self.seen.len(),
             invocations: self.model.processes.invocations(),
+            has_folded: self.model.processes.has_folded,
             limits: self.limits,
             violations: self.violations.into_iter().map(violation).collect(),
         }
@@ -171,8 +179,9 @@ impl<'a> Search<'a> {
         let findings = self.judge.step(history.state(), &transition);
         let longer = Rc::new(History::Step(Rc::clone(history), transition));
         findings.iter().for_each(|finding| self.note(*finding, &longer, None));
-        let is_harmless = |finding: &Finding| {
-            matches!(finding, Finding::Excused(_) | Finding::Broken(Breach::FalseError | Breach::FalseCount))
+        let is_harmless = |finding: &Finding| match finding {
+            Finding::Excused(limit) => !matches!(limit, Limit::UnnamedOperation | Limit::OverlappingVersions),
+            Finding::Broken(breach) => matches!(breach, Breach::FalseError | Breach::FalseCount),
         };
         findings.iter().all(is_harmless).then_some(longer)
     }
@@ -194,6 +203,9 @@ impl<'a> Search<'a> {
                 self.note(finding, history, Some(words::dry_run(&body.events, &record.verdict)));
             }
         }
+        if state.outside.late_call().is_some() && !state.snapshot.quarantined.is_empty() {
+            self.limits.insert(Limit::RequestUnderWay);
+        }
         self.recover(Rc::clone(history));
         true
     }
@@ -210,7 +222,7 @@ impl<'a> Search<'a> {
                 return;
             }
             path.push(fingerprint);
-            let steps = match recovery::next(history.state()) {
+            let steps = match recovery::next(&mut self.model, history.state()) {
                 Next::End => return self.judge.end(history.state()).map_or((), |lost| self.note(lost, &history, None)),
                 Next::Excused(limit) => return self.note(Finding::Excused(limit), &history, None),
                 Next::Steps(steps, limit) => {

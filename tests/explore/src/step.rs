@@ -3,7 +3,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::code::{Code, Handler, LONG_WINDOW_DAYS, Reading};
+use oncebox_testing::{item, number, text};
+
+use crate::code::{Code, Handler, LONG_WINDOW_DAYS, Reading, STOCK};
 use crate::message::{Age, Content, EVENTS, Message};
 use crate::network::Fault;
 use crate::operator::Repair;
@@ -11,7 +13,7 @@ use crate::outside::{Late, Outside};
 use crate::process::{Outcome, PAST_LEASE, Processes, Task};
 use crate::rules::{Fate, Judge};
 use crate::scenario::Scenario;
-use crate::world::{EFFECTS, ERA, PENDING_CALLS, QUARANTINE, Snapshot, World, fingerprint};
+use crate::world::{EFFECTS, ERA, PENDING_CALLS, Snapshot, World, fingerprint};
 
 /// Longer than the lifetime of a key.
 const LONG_DAY: Duration = Duration::from_hours(25);
@@ -109,10 +111,10 @@ impl State {
 
     pub(crate) fn fingerprint(&self) -> u64 {
         let print = &self.snapshot.print;
-        let queue = self.queue.iter().fold(0, |earlier, Message { content, age, id, removed, is_unacknowledged }| {
+        let queue = self.queue.iter().fold(0, |earlier, Message { content, age, id, removed }| {
             // An id matters only where it is stored too.
             let places = self.stored_message_ids().fold(0_u64, |places, stored| places << 1 | u64::from(stored == *id));
-            fingerprint((earlier, content, age, places, removed, is_unacknowledged))
+            fingerprint((earlier, content, age, places, removed))
         });
         fingerprint((print.shape, &self.outside, queue, self.code, self.reading, &self.fates))
     }
@@ -129,7 +131,7 @@ impl State {
             |id: &u32| self.stored_message_ids().chain(self.queue.iter().map(|one| one.id)).any(|used| used == *id);
         let content = Rc::clone(content);
         let id = (1..).find(|id| !is_used(id)).unwrap();
-        self.queue.push(Message { content, age: Age::New, id, removed: [false; _], is_unacknowledged: false });
+        self.queue.push(Message { content, age: Age::New, id, removed: [false; _] });
     }
 
     /// Returns whether the wait can change anything.
@@ -157,8 +159,11 @@ impl<'a> Model<'a> {
     }
 
     pub(crate) fn start(&mut self) -> State {
+        let mut world = World::default().erase_effects();
+        let stock = item([("id", text(STOCK.0)), ("available", number(STOCK.1))]);
+        world.rows.extend(self.scenario.floor().map(|_| (EFFECTS, stock)));
         let mut state = State {
-            snapshot: self.processes.snapshot(World::default().erase_effects()).0,
+            snapshot: self.processes.snapshot(world).0,
             outside: Outside::default(),
             queue: Vec::new(),
             code: self.scenario.versions[0],
@@ -171,13 +176,13 @@ impl<'a> Model<'a> {
 
     /// Returns every step that can follow a state.
     pub(crate) fn steps(&self, state: &State) -> Vec<Step> {
-        let Scenario { start, is_fifo, versions, readings } = self.scenario;
+        let Scenario { start, is_fifo, versions, readings, .. } = self.scenario;
         let (world, queued) = (state.world(), state.queue.len());
         let alone = if *is_fifo { queued.min(1) } else { queued };
         let mut steps: Vec<Step> = (0..alone).map(|first| Step::Deliver { first, count: 1 }).collect();
         steps.extend((queued > 1).then_some(Step::Deliver { first: 0, count: queued }));
         steps.extend(state.outside.late.as_ref().map(|_| Step::Arrive));
-        if queued <= self.bodies.len() {
+        if queued < self.bodies.len().max(2) {
             steps.extend((0..self.bodies.len()).map(Step::Copy));
         }
         steps.extend((queued == 0 && start.has_outbox()).then_some(Step::Replay));
@@ -229,17 +234,21 @@ impl<'a> Model<'a> {
         };
         let Some(task) = task else { return vec![self.transition(before, step, None, None)] };
         let mut transitions = Vec::new();
-        for outcome in self.processes.run(&before.snapshot, &task, faults) {
-            transitions.push(self.transition(before, step, Some(&outcome), None));
+        // The messages of a standard queue meet their faults alone, unless they can share a transaction.
+        let is_standard_batch = !self.scenario.is_fifo
+            && self.scenario.floor().is_none()
+            && matches!(step, Step::Deliver { count: 2.., .. });
+        for outcome in self.processes.run(&before.snapshot, &task, if is_standard_batch { 0 } else { faults }).iter() {
+            transitions.push(self.transition(before, step, Some(outcome), None));
             // The sender cannot tell a lost request from a late one.
             let late = outcome.lost.iter().filter(|_| before.outside.late.is_none());
-            transitions.extend(late.map(|late| self.transition(before, step, Some(&outcome), Some(late))));
+            transitions.extend(late.map(|late| self.transition(before, step, Some(outcome), Some(late))));
         }
         transitions
     }
 
     fn transition(
-        &self,
+        &mut self,
         before: &State,
         step: Step,
         outcome: Option<&Rc<Outcome>>,
@@ -279,6 +288,11 @@ impl<'a> Model<'a> {
             state.outside.renumber(&outcome.ids);
             Judge(self.scenario).record(before, step, outcome, &mut state);
         }
+        while let Some(&gone) =
+            state.snapshot.noted_messages.iter().find(|id| state.queue.iter().all(|one| one.id != **id))
+        {
+            state.snapshot = Rc::clone(&self.processes.run(&state.snapshot, &Task::ForgetMessage(gone), 0)[0].snapshot);
+        }
         if !self.scenario.is_fifo {
             state.queue.sort_unstable();
         }
@@ -288,19 +302,12 @@ impl<'a> Model<'a> {
 
 /// Removes the messages of a batch from the queue, except those that are delivered again.
 fn acknowledge(state: &mut State, first: usize, count: usize, outcome: &Outcome) {
-    let meets_quarantine =
-        |(at, _): &(usize, Fault)| outcome.requests.get(*at).is_some_and(|one| one.writes(QUARANTINE));
-    let is_unconfirmed = outcome.requests.iter().any(|request| request.writes(QUARANTINE))
-        && (outcome.response.is_none() || outcome.faults.iter().any(meets_quarantine));
     for index in (0..count).rev() {
         if outcome.response.as_ref().is_some_and(|response| !response.records[index].is_retried) {
             state.queue.remove(first + index);
         } else {
             let message = &mut state.queue[first + index];
             message.age = message.age.max(Age::Redelivered);
-
-            let is_stored = state.snapshot.quarantined.iter().any(|entry| entry.message_id == message.id);
-            message.is_unacknowledged |= is_unconfirmed && (is_stored || state.outside.late.is_some());
         }
     }
 }

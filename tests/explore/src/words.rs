@@ -19,6 +19,7 @@ impl Display for Violation {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (rule, problem) = match self.breach {
             Breach::CommittedTwice => (1, "an effect is committed twice"),
+            Breach::WrongSum => (1, "an item does not have the sum of its additions"),
             Breach::CalledTwice => (1, "two calls are carried out for one event"),
             Breach::OutOfOrder => (1, "the order is not kept"),
             Breach::WronglyBooked => (2, "the effects are not those of the call that was carried out"),
@@ -63,11 +64,13 @@ impl Display for Code {
                 };
                 write!(f, "{} call {key}", if client == Client::Http { "HTTP" } else { "SDK" })?;
             }
+            Handler::Subtract { floor } => write!(f, "subtractions with a floor of {floor}")?,
             effect => write!(f, "{effect:?}")?,
         }
         let window = format!(", inbox window of {LONG_WINDOW_DAYS} days");
         let details = [
             (self.operation == Operation::Void, " to void"),
+            (self.names_operation, ", named operation"),
             (self.has_other_provider, " to another provider"),
             (self.has_subject, ", decoder with a subject"),
             (self.has_long_window, &window),
@@ -103,6 +106,7 @@ pub(crate) fn step(before: &State, transition: &Transition) -> String {
                 Repair::Redrive => "redrives".to_owned(),
                 Repair::Resolve => "asks the provider, resolves the call and redrives".to_owned(),
                 Repair::Discard => "discards".to_owned(),
+                Repair::Correct if entry.is_corrected => "undoes the edit of".to_owned(),
                 Repair::Correct => "edits the data of".to_owned(),
                 Repair::Remove(event) => format!("removes {} from", EVENTS[event]),
             };
@@ -150,7 +154,7 @@ fn results(before: &State, batch: &[Message], transition: &Transition, outcome: 
 fn fault(fault: Fault, is_late: bool, met: Option<&Request>, outcome: &Outcome) -> String {
     let request = met.or(outcome.requests.last()).map_or("its start".to_owned(), |request| match request {
         Request::Read(used) => format!("the read of {}", tables(*used)),
-        Request::Write(used) => format!("the write to {}", tables(*used)),
+        Request::Write { tables: used, .. } => format!("the write to {}", tables(*used)),
         Request::Call { .. } => "the call".to_owned(),
     });
     match fault {

@@ -52,6 +52,8 @@ pub(crate) struct Snapshot {
     pub(crate) print: Print,
     pub(crate) quarantined: Vec<Quarantined>,
     pub(crate) has_lease: bool,
+    /// The messages that have a row which only their own deliveries read.
+    pub(crate) noted_messages: Vec<u32>,
 }
 
 /// A write that has not arrived, whose ids are numbered.
@@ -84,7 +86,7 @@ pub(crate) struct Quarantined {
     pub(crate) events: Vec<usize>,
     pub(crate) is_corrected: bool,
     pub(crate) reason: String,
-    /// Whether the error says that another event with this id has been applied.
+    /// Whether the error says that another event has this id.
     pub(crate) names_other_event: bool,
     pub(crate) advises_discard: bool,
 }
@@ -98,6 +100,12 @@ impl World {
     pub(crate) fn erase_effects(mut self) -> Self {
         self.rows.retain(|(table, _)| *table != EFFECTS);
         self.rows.push((EFFECTS, key(CHANGED_ITEM)));
+        self
+    }
+
+    /// Deletes the row of a message that has left the queue, because nothing will read it again.
+    pub(crate) fn forget_message(mut self, id: u32) -> Self {
+        self.rows.retain(|(table, row)| *table != QUARANTINE || noted_message(row) != Some(id));
         self
     }
 
@@ -131,7 +139,8 @@ impl World {
         quarantined.iter().for_each(|entry| (entry.names_other_event, entry.advises_discard).hash(&mut canon.hasher));
         let has_lease = canon.has_lease;
         let (print, ids) = canon.finish();
-        (Snapshot { world: self, print, quarantined, has_lease }, ids)
+        let noted_messages = self.rows_of(QUARANTINE).filter_map(noted_message).collect();
+        (Snapshot { world: self, print, quarantined, has_lease, noted_messages }, ids)
     }
 }
 
@@ -147,6 +156,10 @@ impl LostWrite {
         let has_lease = canon.has_lease;
         let (print, ids) = canon.finish();
         (Self { actions, print, has_lease }, ids)
+    }
+
+    pub(crate) fn has_inbox_row(&self) -> bool {
+        self.actions.iter().filter_map(TransactWriteItem::put).any(|put| put.table_name == INBOX)
     }
 
     /// Returns the actions with these numbers for their ids, as if they had been sent `ago`.
@@ -198,7 +211,7 @@ impl Quarantined {
             events: events_in(text("body")),
             is_corrected: !text("body").contains("original"),
             reason: text("reason").to_owned(),
-            names_other_event: text("detail").contains("has been applied"),
+            names_other_event: text("detail").contains("another event"),
             advises_discard: text("detail").contains("and discard it"),
         }
     }
@@ -208,8 +221,13 @@ pub(crate) fn string<'a>(row: &'a Item, name: &str) -> Option<&'a str> {
     row.get(name)?.as_s().ok().map(String::as_str)
 }
 
-fn number(row: &Item, name: &str) -> Option<i64> {
+pub(crate) fn number(row: &Item, name: &str) -> Option<i64> {
     row.get(name)?.as_n().ok()?.parse().ok()
+}
+
+fn noted_message(row: &Item) -> Option<u32> {
+    let (_, id) = string(row, "pk")?.split_once(MESSAGE).filter(|_| string(row, "sk") == Some("message"))?;
+    Some(message_number(id))
 }
 
 fn message_number(text: &str) -> u32 {
@@ -310,6 +328,7 @@ impl Canon {
     fn number(&mut self, name: &str, number: i64) {
         let age = self.now - number;
         match name {
+            "closed_at" | "discarded_at" => {}
             "lease_until" => {
                 self.has_lease |= age < 0;
                 (age < 0).hash(&mut self.hasher);

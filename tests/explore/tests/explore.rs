@@ -1,11 +1,61 @@
-//! The exploration at a small depth.
+//! The exploration at a small depth. It must find no violation in oncebox, and the mistake of each mutant.
 
-use oncebox_explore::{Bounds, explore};
+use oncebox_explore::{Bounds, Breach, Cause, Limit, Mutant, Report, explore};
+
+fn run(depth: usize, only: &str, mutant: Option<Mutant>) -> Report {
+    explore(&Bounds { depth, faults: 1, only: only.to_owned(), mutant }, |_, _| {})
+}
+
+#[track_caller]
+fn assert_clean(report: &Report) {
+    let histories: String = report.violations.iter().map(|violation| format!("\n{violation}")).collect();
+    assert!(report.scenarios > 0 && histories.is_empty(), "{histories}");
+}
+
+/// Checks that the library passes the same histories in which the mutant breaks a rule.
+#[track_caller]
+fn assert_found(mutant: Mutant, depth: usize, only: &str, breach: Breach, causes: &[Cause]) {
+    assert_clean(&run(depth, only, None));
+    let found = run(depth, only, Some(mutant)).violations;
+    assert!(
+        found.iter().any(|one| one.breach == breach && causes.iter().all(|cause| one.causes.contains(cause))),
+        "{found:#?}"
+    );
+}
 
 #[test]
-fn an_exploration_reaches_the_same_states_in_every_run() {
-    let bounds = Bounds { depth: 1, faults: 1, only: "FIFO".to_owned() };
-    let [first, second] = [(); 2].map(|()| explore(&bounds, |_, _| {}));
+fn no_history_of_two_steps_breaks_a_rule() {
+    let report = run(2, "", None);
+    assert_clean(&report);
+    assert!(report.states > 1000 && report.has_folded && report.limits.contains(&Limit::SendAgain), "{report:?}");
+}
+
+#[test]
+fn a_discard_that_forgets_the_call_is_found() {
+    let only = "one CloudEvent, FIFO queue, HTTP call without a key";
+    assert_found(Mutant::DiscardForgetsCall, 3, only, Breach::CalledTwice, &[Cause::Discard]);
+}
+
+#[test]
+fn a_throttled_retry_that_forgets_the_key_is_found() {
+    let only = "one CloudEvent, FIFO queue, SDK call with a key";
+    assert_found(Mutant::ThrottlingForgetsKey, 1, only, Breach::CalledTwice, &[Cause::ClientRetry]);
+}
+
+#[test]
+fn sorting_by_unrelated_counters_is_found() {
+    assert_found(Mutant::SortsUnrelatedCounters, 1, "three entities", Breach::OutOfOrder, &[]);
+}
+
+#[test]
+fn trusting_a_raised_inbox_window_is_found() {
+    let only = "one decoded event, standard queue, Effects";
+    assert_found(Mutant::TrustsRaisedWindow, 3, only, Breach::FalseDryRun, &[Cause::Window, Cause::LongWait]);
+}
+
+#[test]
+fn every_run_reaches_the_same_states() {
+    let [first, second] = [(); 2].map(|()| run(2, "two events, FIFO queue", None));
     assert!(first.states > 100, "{first:?}");
     assert_eq!((first.states, first.invocations), (second.states, second.invocations));
 }

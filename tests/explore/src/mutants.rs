@@ -1,0 +1,32 @@
+//! Mistakes that oncebox once had. Each is added from outside, by changing what the library gets or has stored.
+
+use crate::network::Fault;
+use crate::operator::Repair;
+use crate::process::Task;
+use crate::world::{PENDING_CALLS, World};
+
+/// A mistake that the exploration must find.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mutant {
+    /// A discard deletes the pending call.
+    DiscardForgetsCall,
+    /// A call is deleted with its key when the last attempt of its client did nothing.
+    ThrottlingForgetsKey,
+    /// The messages of a FIFO group are sorted by the counters of different entities.
+    SortsUnrelatedCounters,
+    /// A longer inbox window is assumed to hold for older rows too.
+    TrustsRaisedWindow,
+}
+
+impl Mutant {
+    /// Changes the rows that a process has left.
+    pub(crate) fn corrupt(self, task: &Task<'_>, faults: &[(usize, Fault)], world: &mut World) {
+        let forgets_call = match self {
+            Self::DiscardForgetsCall => matches!(task, Task::Repair(Repair::Discard, ..)),
+            Self::ThrottlingForgetsKey => faults.iter().any(|(_, fault)| *fault == Fault::RetryThrottled),
+            // These change the consumer's settings instead.
+            Self::SortsUnrelatedCounters | Self::TrustsRaisedWindow => false,
+        };
+        world.rows.retain(|(table, _)| !forgets_call || *table != PENDING_CALLS);
+    }
+}
