@@ -87,7 +87,8 @@ pub(crate) async fn edit(
     if is_same_body && message.attributes == entry.message.attributes {
         return Err(Failure::Usage("the body is the same as before, so nothing was done".into()));
     }
-    let lost_call = if is_same_body { None } else { lost_call(aws, system, &entry.message, &message.body).await? };
+    // Also with the same body, because a decoder can read the id from an attribute.
+    let lost_call = lost_call(aws, system, &entry.message, &message.body).await?;
     if let Some((_, call)) = &lost_call {
         let problem = format!("{} may have carried out the call of the event that failed", call.provider);
         let state = call.state(aws.database.now());
