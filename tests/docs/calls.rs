@@ -1,9 +1,11 @@
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use oncebox::call::ClientCall;
 use oncebox::prelude::*;
 use order_events::{PaymentCaptured, StockReserved};
+use serde_json::Value;
 
 struct App {
     aws: aws_config::SdkConfig,
@@ -61,4 +63,12 @@ pub fn messages(env: &Env) -> impl Function {
         .http(env.provider("MAIL"))
         .http(env.provider("SMS").named("sms"))
         .on(send_sms)
+}
+
+fn check_requests(shop: &oncebox_testing::Run) {
+    let requests = shop.provider("PAYMENT").requests();
+    let keys: HashSet<_> = requests.iter().map(|request| &request.headers()["idempotency-key"]).collect();
+    assert_eq!(keys.len(), 1);
+    let body: Value = serde_json::from_slice(requests[0].body().unwrap().as_bytes().unwrap()).unwrap();
+    assert_eq!(body["order_id"], "o-1");
 }

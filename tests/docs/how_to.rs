@@ -1,6 +1,7 @@
 mod http_calls {
     use std::time::Duration;
 
+    use oncebox::http::HeaderMap;
     use oncebox::prelude::*;
     use order_events::{PaymentCaptured, StockReserved};
 
@@ -23,6 +24,18 @@ mod http_calls {
 
     pub fn mail(env: &Env) -> impl Function {
         env.consumer("mail", ()).http(env.provider("MAIL")).on(send_mail)
+    }
+
+    async fn bearer(token: String) -> Result<HeaderMap, HandlerError> {
+        let mut headers = HeaderMap::new();
+        headers.insert("authorization", format!("Bearer {token}").parse()?);
+        Ok(headers)
+    }
+
+    pub fn mail_with_token(env: &Env) -> impl Function {
+        let token: String = env.setting("MAIL_TOKEN");
+        let provider = env.provider("MAIL").credentials(move || bearer(token.clone()));
+        env.consumer("mail", ()).http(provider).on(send_mail)
     }
 }
 
