@@ -110,7 +110,9 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
             outbox.publish(rows, invocation.quarantine_deadline).await;
         }
         report::batch(&committer.consumer, records, &results, invocation.turns.conflicts(), committer.database.now());
-        queue.finish(&retries(records, &results, processor.retry_window, now)).await;
+        queue
+            .finish(&retries(records, &results, processor.retry_window, || committer.database.has_other_work(), now))
+            .await;
         results
     }
 }

@@ -30,12 +30,13 @@ pub(in crate::consumer) const RESPONSE_TIME: Duration = Duration::from_secs(10);
 /// How often a message that has not failed is delivered again at once. More would use up its receives.
 const MAX_QUICK_RETRIES: u32 = 10;
 
-/// A message that lost against others for a busy item waits between one and two times this part of its age. A growing
-/// backlog thereby leaves room for other messages, and the end of a backlog does not wait long.
+/// A message that lost against others for a busy item waits between one and two times this part of its age, so that the
+/// end of a backlog does not wait long.
 const BUSY_DELAY: f64 = 0.25;
-/// The greatest age that counts. An older message may be the one for which ordered events wait.
-const BUSY_AGE: Duration = Duration::from_secs(120);
-const SHORTEST_BUSY_DELAY: Duration = Duration::from_secs(5);
+/// The same if the queue has other events too, for which a growing backlog must leave room.
+const BUSY_DELAY_BESIDE_OTHERS: f64 = 1.0;
+/// The limits of that part. An old message may be the one for which ordered events wait.
+const BUSY_DELAYS: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(30));
 
 /// When a message is delivered again.
 #[derive(Debug, Clone, Copy)]
@@ -72,6 +73,7 @@ pub(in crate::consumer) fn retries<'a>(
     records: &'a [Record<'a>],
     results: &[RecordResult],
     window: Duration,
+    has_other_work: impl Fn() -> bool,
     now: Timestamp,
 ) -> Vec<(&'a Record<'a>, Retry)> {
     let retried = || records.iter().zip(results).filter(|(_, result)| result.is_retried());
@@ -88,8 +90,9 @@ pub(in crate::consumer) fn retries<'a>(
         _ if result.continues => Retry::In(result.min_retry_delay),
         Some(gap) => Retry::In(gaps::delay(gap, record.retried_for(now), window, now)),
         None if result.is_busy && record.receive_count() < deliveries(window, JITTER) / 2 => {
-            let age = record.retried_for(now).min(BUSY_AGE);
-            Retry::In(age.mul_f64(BUSY_DELAY * (1.0 + fastrand::f64())).max(SHORTEST_BUSY_DELAY))
+            let part = if has_other_work() { BUSY_DELAY_BESIDE_OTHERS } else { BUSY_DELAY };
+            let least = record.retried_for(now).mul_f64(part).clamp(BUSY_DELAYS.0, BUSY_DELAYS.1);
+            Retry::In(least.mul_f64(1.0 + fastrand::f64()))
         }
         None if has_failure || result.is_busy => Retry::After(result.min_retry_delay),
         None if advances && record.receive_count() < deliveries(window, JITTER) / 2 => Retry::AtOnce,

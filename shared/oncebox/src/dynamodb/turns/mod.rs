@@ -103,6 +103,11 @@ impl Turn<'_> {
 }
 
 impl Database {
+    /// Returns whether the process has recently had events that need no busy item.
+    pub(crate) fn has_other_work(&self) -> bool {
+        self.pace.has_other_work()
+    }
+
     /// Commits the transaction of a record, alone or as part of a larger one. An error is about its own actions.
     pub(crate) async fn commit(&self, commit: Commit, turn: &Turn<'_>, deadline: Deadline) -> Result<(), WriteError> {
         self.pace.arrive(commit.targets());
@@ -199,12 +204,7 @@ impl Database {
                 return group.members.iter().map(|_| None).collect();
             }
             Err(Refusal::Overflow) => group.halve(),
-            Err(Refusal::Failed(error)) => {
-                if error.is_definite() {
-                    self.pace.success(&items);
-                }
-                group.explain(error)
-            }
+            Err(Refusal::Failed(error)) => group.explain(error),
         };
         let name_tables = |(error, member): (Option<WriteError>, &Commit)| {
             Some(Err(error?.in_tables(member.actions.iter().filter_map(table_of))))

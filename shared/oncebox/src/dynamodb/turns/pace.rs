@@ -75,7 +75,6 @@ impl Pace {
         }
     }
 
-    /// Notes that a transaction had the items for itself, whether or not its conditions were true.
     pub(super) fn success(&self, items: &[ItemId]) {
         let mut state = self.lock();
         for item in items {
