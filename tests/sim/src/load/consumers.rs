@@ -73,10 +73,12 @@ pub(super) async fn recovery(size: Size, events: u64) -> Measurement {
 /// Returns the rate of a backlog whose messages have failed this often, and are all due.
 pub(super) async fn failed_backlog(size: Size, failures: u64) -> Measurement {
     // A little more than the consumer takes in a second.
-    let per_second = if failures == 0 { 8500 } else { 5500 };
+    let per_second = if failures == 0 { 8700 } else { 5500 };
     let event = |number| Event { account: format!("b{number}"), sequence: 1, sent_at: 0 };
     let events = (0..size.length(per_second * BACKLOG_SECONDS, 600)).map(event);
-    let run = consume_after(failures as u32, TRANSACTIONS, usual(size), Vec::new(), events).await;
+    // A batch takes as long as its slowest transaction, so 20 instances stay below the baseline of the ratio.
+    let capacity = Capacity { instances: 24, batch_size: 10 };
+    let run = consume_after(failures as u32, TRANSACTIONS, capacity, Vec::new(), events).await;
     let is_too_short = size == Size::Full && run.applied.last().unwrap().1 < BACKLOG_SECONDS * 1000;
     Measurement { errors: run.errors + usize::from(is_too_short), ..run.measurement(run.per_second()) }
 }

@@ -27,7 +27,7 @@ const MAX_GROWTH: f64 = 1.1;
 /// The scenarios that have a plot, with its file and its title.
 const PLOTS: [(&str, &str, &str); 2] = [
     (CONTENTION, "docs/busy-item.svg", "Events per second for one item, in batches of 10"),
-    (RECOVERY, "docs/recovery.svg", "Events per second of a backlog, on 20 instances"),
+    (RECOVERY, "docs/recovery.svg", "Events per second of a backlog, on 24 instances"),
 ];
 
 /// Runs the scenarios with these keys, or all of them, and prints the figures as a line of JSON. All of them also write the

@@ -45,7 +45,7 @@ pub(super) const RECOVERY: &str = "worst_recovery_ratio";
 pub(super) const SCENARIOS: [Scenario; 16] = [
     Scenario {
         key: RECOVERY,
-        description: "Rate of a backlog that has failed before, to that of a new one",
+        description: "Rate of a backlog that has failed before, to that of a new one, on 24 instances",
         series: series!("backlog" => consumers::failed_backlog),
         range: (&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12], "failures"),
         limit: Limit::Ratio { at_least: 0.5, baseline: 8000.0 },
