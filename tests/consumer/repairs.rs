@@ -84,13 +84,14 @@ async fn an_edited_message_is_not_applied_as_it_was_and_keeps_its_place() {
 
 #[tokio::test(start_paused = true)]
 async fn a_redelivery_waits_while_a_repair_cannot_be_ruled_out() {
-    let bank = Bank::new(|memory| {
-        let store = ScriptedStore::new(memory);
-        store.on(Operation::Get, Fault::Throttled);
-        store
-    });
+    let mut store = None;
+    let bank = Bank::new(|memory| store.insert(ScriptedStore::new(memory)).clone());
     let (quarantine, entry) = bank.quarantined().await;
     quarantine.remove(&entry, bank.deadline()).await.unwrap();
+    // A consumer without an inbox reads the row with a transaction.
+    for _ in 0..100 {
+        store.as_ref().unwrap().on(Operation::Transact, Fault::Throttled);
+    }
     assert!(bank.deliver("m-1", 2).await.is_retried());
     assert!(bank.memory.items("ledger").is_empty());
 }
