@@ -24,6 +24,7 @@ OWN = {
     "two filters": {"change": {"consumer.filter_policy": "{}", "consumer.event_types": ["A"]}, "terraform": "replaces event_types"},
     "large batches without a window": {"change": {"consumer.batch_size": 11}, "terraform": "batch_size must be"},
 }
+CORRECT = CASES["correct"] | {"a filter that the plan does not know yet": {"consumer.unknown_filter": True}}
 
 
 def is_possible(change: dict) -> bool:
@@ -39,7 +40,7 @@ class Plans(unittest.TestCase):
         copied = Path(cls.enterClassContext(tempfile.TemporaryDirectory()), "terraform")
         cls.folder = shutil.copytree(FOLDER, copied, ignore=shutil.ignore_patterns(".terraform*"))
         cls.mistakes = CASES["mistakes"] | OWN
-        changes = CASES["correct"] | {name: each["change"] for name, each in cls.mistakes.items()}
+        changes = CORRECT | {name: each["change"] for name, each in cls.mistakes.items()}
         cls.refusals = cls.plan({name: change for name, change in changes.items() if is_possible(change)})
 
     @classmethod
@@ -55,6 +56,8 @@ class Plans(unittest.TestCase):
             targets += [f"-target=module.{case}.aws_lambda_event_source_mapping.this"]
             if "consumer.filter_policy" in system:
                 targets += [f"-target=module.{case}.aws_sns_topic_subscription.this"]
+            if "consumer.unknown_filter" in system:
+                targets += [f"-target=module.{case}.module.alarms"]
             if system["consumer.twin"] or system["sweeper.settings"] or not changes[name]:
                 targets += [f"-target=module.{case}_outbox"]
         shutil.copy(cls.folder / "modules" / "tables" / "versions.tf", cls.folder)
@@ -68,8 +71,8 @@ class Plans(unittest.TestCase):
         self.assertEqual([each for each in result["diagnostics"] if "development overrides" not in each["summary"]], [])
 
     def test_correct_systems_pass(self):
-        planned = {name: self.refusals[name] for name in CASES["correct"] if name in self.refusals}
-        self.assertIn("the shortest inbox window", planned)
+        planned = {name: self.refusals[name] for name in CORRECT if name in self.refusals}
+        self.assertLessEqual({"the shortest inbox window", "a filter that the plan does not know yet"}, set(planned))
         self.assertEqual(planned, dict.fromkeys(planned, ""))
 
     def test_each_mistake_is_refused_or_impossible_or_left_to_the_doctor(self):

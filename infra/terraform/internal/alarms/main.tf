@@ -13,6 +13,7 @@ resource "aws_cloudwatch_metric_alarm" "this" {
   evaluation_periods  = each.value.periods
   datapoints_to_alarm = each.value.datapoints
   treat_missing_data  = each.value.missing_data
+  actions_enabled     = each.value.notifies
   alarm_actions       = [var.topic_arn]
   tags                = var.tags
 }

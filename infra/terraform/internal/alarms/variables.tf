@@ -15,6 +15,7 @@ variable "alarms" {
     periods      = optional(number, 1)
     datapoints   = optional(number)
     missing_data = optional(string, "notBreaching")
+    notifies     = optional(bool, true)
   }))
 }
 

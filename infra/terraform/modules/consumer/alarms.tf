@@ -9,7 +9,7 @@ locals {
     })
     unhandled = merge(local.own_metric, {
       description = "${var.name} acknowledges events without a handler. Add one, or remove the type from event_types."
-      metric      = "Unhandled", statistic = "Sum"
+      metric      = "Unhandled", statistic = "Sum", notifies = local.lists_types
     })
     # The tenth delivery of a failing message is about 15 minutes after the first.
     retry = merge(local.own_metric, {
@@ -52,7 +52,9 @@ locals {
     description = "SNS ${local.lost}"
     namespace   = "AWS/SNS", metric = "NumberOfNotificationsFailed", dimensions = { TopicName = regex("[^:]*$", arn) }, statistic = "Sum"
   } }
-  # A filter that does not list types lets through events that the consumer need not know.
+  # A filter that does not list types lets through events that the consumer need not know. The plan must know which alarms
+  # exist, but need not know the filter, so that alarm is only silent.
+  has_filter  = length(var.event_types) > 0 || var.filter_policy != null
   lists_types = length(var.event_types) > 0 || can(tostring(jsondecode(var.filter_policy).event_type[0]))
 }
 
@@ -63,7 +65,7 @@ module "alarms" {
   topic_arn = var.shared.alarm_topic_arn
   tags      = local.tags
   alarms = merge(
-    { for name, alarm in local.alarms : name => alarm if name != "unhandled" || local.lists_types },
+    { for name, alarm in local.alarms : name => alarm if name != "unhandled" || local.has_filter },
     local.fifo_alarms, local.rule_alarms, local.topic_alarms,
   )
 }
