@@ -7,7 +7,7 @@ use axum::response::Response;
 use axum::routing::post;
 use oncebox::dynamodb::CancelCode;
 use oncebox::prelude::*;
-use oncebox_testing::{Fault, HttpRequest};
+use oncebox_testing::{Fault, HttpRequest, Operation};
 use serde_json::json;
 
 use crate::shop::{Api, Order, assert_replay, last, order, place, then_problem, with_routes};
@@ -48,10 +48,49 @@ async fn run_twice(commit: Commit, reads: Reads, State(orders): State<Table>) ->
     if first.status().is_success() { first } else { commit.run(put).await }
 }
 
+#[derive(serde::Deserialize)]
+struct Exists {}
+
+async fn read_less_inside(commit: Commit, reads: Reads, State(orders): State<Table>) -> Response {
+    let order = plus_one(&reads, &orders).await;
+    let put = async |own: Reads| {
+        own.get_item::<Exists>(&orders, "o-1").await?;
+        Ok((Transaction::new().apply(orders.put(&order)), ()))
+    };
+    commit.run(put).await
+}
+
+async fn read_with_both(commit: Commit, reads: Reads, State(orders): State<Table>) -> Response {
+    let put = async |own: Reads| {
+        own.get_item::<Exists>(&orders, "o-1").await?;
+        Ok((Transaction::new().apply(orders.put(plus_one(&reads, &orders).await)), ()))
+    };
+    commit.run(put).await
+}
+
+async fn read_another_inside(commit: Commit, reads: Reads, State(orders): State<Table>) -> Response {
+    let order = plus_one(&reads, &orders).await;
+    let put = async |own: Reads| {
+        own.get_item::<Exists>(&orders, "o-2").await?;
+        Ok((Transaction::new().apply(orders.put(&order)), ()))
+    };
+    commit.run(put).await
+}
+
+#[test]
+fn an_outdated_write_that_no_run_can_correct_is_sent_once() {
+    let api = with_order(Router::new().route("/orders", post(read_another_inside)))
+        .before_commit(|memory| memory.put_value("orders", json!({ "id": "o-1", "quantity": 5 })))
+        .when_requested(order("k"))
+        .then_status(503);
+    assert_eq!(api.kit().store().calls().iter().filter(|call| call.operation == Operation::Transact).count(), 1);
+}
+
 #[test]
 fn a_route_that_reads_with_the_extractor_loses_no_update() {
-    let outdated = [post(read_before), post(read_twice), post(run_twice)].map(|route| (route, 503));
-    for (route, status) in outdated.into_iter().chain([(post(read_inside), 200)]) {
+    let outdated = [post(read_before), post(read_twice), post(run_twice), post(read_less_inside)];
+    let repeated = [post(read_inside), post(read_with_both)].map(|route| (route, 200));
+    for (route, status) in outdated.map(|route| (route, 503)).into_iter().chain(repeated) {
         with_order(Router::new().route("/orders", route))
             .before_commit(|memory| memory.put_value("orders", json!({ "id": "o-1", "quantity": 5 })))
             .when_requested(order("k"))

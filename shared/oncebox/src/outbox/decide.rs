@@ -80,7 +80,7 @@ impl Outbox {
         let database = &self.database;
         let deadline = Deadline::after(database.now(), self.commit_timeout);
         let unavailable = || Failure::Commit(self.unavailable(WriteError::busy(), deadline));
-        let mut attempt = 0;
+        let (mut attempt, mut outdated) = (0, None);
         loop {
             let run = Run::default();
             let reads = Reads::for_run(database.clone(), run.clone());
@@ -88,22 +88,24 @@ impl Outbox {
             if transaction.is_empty() {
                 return Ok(value);
             }
-            let mut seen = run.end();
-            seen.add_other_items(&outside.take());
-            // Without a read of its own, `decide` would return the same outdated write.
-            let has_read = !seen.sightings.is_empty();
-            // The write can still rest on the earlier read.
-            if seen.contradicts(earlier) {
+            let (own, other) = (run.end(), outside.take());
+            // Their order is unknown, so a guard could have the newer of two values.
+            let is_consistent = !own.contradicts(&other);
+            let seen = own.and(&other);
+            // `decide` cannot repeat an earlier read. If its own reads are as before, the false guard was of such a read.
+            if seen.contradicts(earlier) || outdated.take().is_some_and(|before| !seen.contradicts(&before)) {
                 return Err(unavailable());
             }
-            seen.add_other_items(earlier);
-            match self.commit_seen(transaction, &seen).await.map_err(Failure::Commit)? {
-                Attempt::Committed(_) => return Ok(value),
-                Attempt::Repeated(repeated) => return Err(Failure::Repeated(repeated)),
-                Attempt::Outdated => {}
+            if is_consistent {
+                outdated = (!earlier.sightings.is_empty()).then(|| seen.clone());
+                match self.commit_seen(transaction, &seen.and(earlier)).await.map_err(Failure::Commit)? {
+                    Attempt::Committed(_) => return Ok(value),
+                    Attempt::Repeated(repeated) => return Err(Failure::Repeated(repeated)),
+                    Attempt::Outdated => {}
+                }
             }
             let pause = database.backoff.delay(attempt);
-            if !has_read || pause >= deadline.remaining(database.now()) {
+            if pause >= deadline.remaining(database.now()) {
                 return Err(unavailable());
             }
             tokio::time::sleep(pause).await;

@@ -32,11 +32,10 @@ impl Seen {
         self.sightings.iter().filter(move |sighting| sighting.address().is_some_and(|seen| seen.is_same(address)))
     }
 
-    /// Adds the reads of `other`, except those of items that were read here too.
-    pub(crate) fn add_other_items(&mut self, other: &Self) {
-        let is_new = |sighting: &&Sighting| sighting.address().is_some_and(|item| self.of(item).next().is_none());
-        let new: Vec<Sighting> = other.sightings.iter().filter(is_new).cloned().collect();
-        self.sightings.extend(new);
+    /// Adds the reads of `other`, which can have seen more attributes of the same items.
+    pub(crate) fn and(mut self, other: &Self) -> Self {
+        self.sightings.extend_from_slice(&other.sightings);
+        self
     }
 
     /// Returns whether one of these reads shows that an item has changed since the `earlier` ones.
