@@ -142,6 +142,15 @@ fn the_items_of_a_query_are_guarded() {
     runs(given(), double, pays_ten).1.then_item("accounts", ["a"], paid(20));
 }
 
+#[test]
+fn a_list_of_a_table_without_a_sort_key_guards_the_put_of_the_sdk() {
+    async fn double(reads: Reads) -> Result<Effects, HandlerError> {
+        let account: Account = reads.all(accounts().list("a")).await?.remove(0);
+        Ok(Effects::new().put_item("accounts", &Account { paid: account.paid * 2, ..account })?)
+    }
+    runs(given(), double, pays_ten).1.then_item("accounts", ["a"], paid(20));
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_items_of_an_index_and_reads_that_a_program_keeps_guard_nothing() {
     let memory = MemoryStore::new().table("accounts", ["id"]).index("accounts", "notes", ["note"]);

@@ -27,8 +27,10 @@ impl Reads {
 
     async fn list<T: DeserializeOwned>(&self, list: &List, is_whole: bool) -> Result<ListPage<T>, StoreError> {
         let ListPage { items, next } = self.0.list(list, is_whole).await?;
-        if let Some((table, partition_key, sort_key)) = list.consistent_table() {
-            self.remember(table, partition_key, sort_key, &items, View::of::<T>());
+        if let Some(keys) = list.consistent_table()
+            && let Some(run) = self.open_run()
+        {
+            run.remember(keys, &items, View::of::<T>());
         }
         Ok(ListPage { items: items.into_iter().map(|item| list.convert(item)).collect::<Result<_, _>>()?, next })
     }

@@ -2,7 +2,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::error::HandlerError;
-use crate::dynamodb::guard::{Run, View};
+use crate::dynamodb::guard::{KeyNames, Run, View};
 use crate::dynamodb::{Database, Item, Page, Query, Table};
 
 /// Reads items for one run of a handler, strongly consistent, and remembers them.
@@ -77,26 +77,12 @@ impl Reads {
     }
 
     /// Returns the run that a read belongs to, or notes that it has none.
-    fn open_run(&self) -> Option<&Run> {
+    pub(super) fn open_run(&self) -> Option<&Run> {
         let run = self.1.as_ref().filter(|run| run.is_open());
         if run.is_none() {
             self.0.count_unseen_read();
         }
         run
-    }
-
-    /// Remembers the items of a consistent query. Those of an index can be old or lack attributes, so pass none.
-    pub(crate) fn remember(
-        &self,
-        table: &str,
-        partition_key: &str,
-        sort_key: Option<&str>,
-        items: &[Item],
-        view: View,
-    ) {
-        if let Some(run) = self.open_run() {
-            run.remember(table, partition_key, sort_key, items, view);
-        }
     }
 
     /// Selects the items whose partition key `key` is the string `value`. The function needs `dynamodb:Query`.
@@ -166,8 +152,11 @@ impl Collection {
         };
         let page = database.read(send).await?;
         let sort_key = self.prefix.as_ref().map(|(sort_key, _)| sort_key.as_str());
-        let items = if self.index.is_none() { page.items.as_slice() } else { &[] };
-        self.reads.remember(&self.table, &self.key, sort_key, items, view);
+        let keys = KeyNames { table: &self.table, partition_key: &self.key, sort_key, is_whole: sort_key.is_some() };
+        if let Some(run) = self.reads.open_run() {
+            // The items of an index can be old or lack attributes.
+            run.remember(keys, if self.index.is_none() { &page.items } else { &[] }, view);
+        }
         Ok(page)
     }
 

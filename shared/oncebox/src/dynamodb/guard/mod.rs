@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use aws_sdk_dynamodb::types::AttributeValue;
 
 pub(crate) use condition::updated_names;
-pub(crate) use run::{Copies, ItemCopy, Run, SameItemReads};
+pub(crate) use run::{Copies, ItemCopy, KeyNames, Run, SameItemReads};
 pub(crate) use seen::{Seen, Sighting};
 pub(crate) use view::View;
 

@@ -28,6 +28,16 @@ struct State {
     reads: SameItemReads,
 }
 
+/// What a query knows about the key of its table.
+#[derive(Clone, Copy)]
+pub(crate) struct KeyNames<'a> {
+    pub(crate) table: &'a str,
+    pub(crate) partition_key: &'a str,
+    pub(crate) sort_key: Option<&'a str>,
+    /// False if the table can have a sort key that the query does not name.
+    pub(crate) is_whole: bool,
+}
+
 /// The reads that are on their way. Handlers that read the same item at the same time share one request.
 #[derive(Default, Clone)]
 pub(crate) struct SameItemReads(Arc<Mutex<HashMap<ItemId, WeakShared<Read>>>>);
@@ -86,21 +96,15 @@ impl Run {
         Ok(item.map(Arc::unwrap_or_clone))
     }
 
-    /// Remembers a query and its items. `sort_key` is `None` if the query does not name one.
-    pub(crate) fn remember(
-        &self,
-        table: &str,
-        partition_key: &str,
-        sort_key: Option<&str>,
-        items: &[Item],
-        view: View,
-    ) {
+    /// Remembers a query and its items.
+    pub(crate) fn remember(&self, keys: KeyNames<'_>, items: &[Item], view: View) {
+        let KeyNames { table, partition_key, sort_key, is_whole } = keys;
         let Some(State { seen, .. }) = &mut *lock(&self.0) else { return };
         seen.queried.push(table.to_owned());
         for item in items {
             let attribute = |name: &str| Some((name.to_owned(), item.get(name)?.clone()));
             let key: Item = std::iter::once(partition_key).chain(sort_key).filter_map(attribute).collect();
-            let id = sort_key.map(|_| ItemId::new(table, &key));
+            let id = is_whole.then(|| ItemId::new(table, &key));
             seen.sightings.push(Sighting { table: table.to_owned(), key, id, item: Some(item.clone().into()), view });
         }
     }

@@ -18,6 +18,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::{INVALID_KEY, IntoAttribute, Table, value};
+use crate::dynamodb::guard::KeyNames;
 use crate::dynamodb::{Database, Item, StoreError};
 
 /// The `code` of a [`StoreError`] for a token that its list has not returned.
@@ -149,9 +150,10 @@ impl List {
     }
 
     /// Returns the name and the keys of the table, if the list reads it with strong consistency.
-    pub(crate) fn consistent_table(&self) -> Option<(&str, &str, Option<&str>)> {
+    pub(crate) fn consistent_table(&self) -> Option<KeyNames<'_>> {
         let names = &*self.table.0;
-        self.index.is_none().then_some((&names.table, &names.partition_key, names.sort_key.as_deref()))
+        let (table, partition_key, sort_key) = (&names.table, &names.partition_key, names.sort_key.as_deref());
+        self.index.is_none().then_some(KeyNames { table, partition_key, sort_key, is_whole: true })
     }
 
     /// Converts an item of this list.
