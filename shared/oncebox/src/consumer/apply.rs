@@ -10,14 +10,13 @@ use super::unhandled::Unhandled;
 use crate::decode::Decoders;
 use crate::dynamodb::sharing_reads;
 use crate::effect::error::HandlerError;
-use crate::engine::{Action, Attempt, Committer, Delivery, InboxLookup, MAX_RUNS, Verdict, out_of_runs};
+use crate::engine::{
+    Action, Attempt, Committer, Delivery, InboxLookup, MAX_INVOCATION, MAX_RUNS, Verdict, out_of_runs,
+};
 use crate::event::Malformed;
 use crate::inbox::{RaisedWindow, Retention, too_old};
 use crate::quarantine::table::Quarantine;
 use crate::time::Deadline;
-
-/// Longer than any invocation: Lambda's API reference allows 90 minutes for event source mappings on managed instances.
-const MAX_INVOCATION: Duration = Duration::from_secs(2 * 3600);
 
 pub(super) struct Processor<S> {
     pub(super) committer: Committer,

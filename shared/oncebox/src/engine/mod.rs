@@ -13,3 +13,6 @@ pub(crate) use redo::Redo;
 pub use redo::{Decision, Wait};
 pub(crate) use verdict::Action;
 pub use verdict::Verdict;
+
+/// Longer than any invocation: Lambda's API reference allows 90 minutes for event source mappings on managed instances.
+pub(crate) const MAX_INVOCATION: std::time::Duration = std::time::Duration::from_hours(2);

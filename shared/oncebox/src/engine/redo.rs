@@ -6,20 +6,17 @@
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{Committer, Delivery, Verdict, id_reused};
+use super::{Committer, Delivery, MAX_INVOCATION, Verdict, id_reused};
 use crate::dynamodb::Item;
 use crate::inbox::{CallReceipt, InboxKey, Loss, Receipt, TransactionFailure, whole_seconds};
 use crate::outbox::Outgoing;
 use crate::telemetry::redacted_message;
 
-/// The longest timeout of a function.
-const MAX_TIMEOUT: Duration = Duration::from_mins(15);
 /// The lost commits that a receipt keeps, so that its row stays within one write unit.
 const MAX_EARLIER: usize = 3;
 /// How often a message from the queue is delivered before its other result counts. It may have overtaken a lost event.
@@ -140,7 +137,7 @@ impl Committer {
 
     /// Returns whether an inbox row does not prove that the tables have its writes.
     pub(super) fn may_be_lost(&self, row: &Item) -> bool {
-        self.restore_spans.loss(row, MAX_TIMEOUT).is_some()
+        self.restore_spans.loss(row, MAX_INVOCATION).is_some()
     }
 
     /// Makes the delivery a redo if a restore has lost the event's commit. Returns the verdict if the event has a row that

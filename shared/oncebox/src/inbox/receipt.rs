@@ -14,7 +14,8 @@ const HASH_DIGITS: usize = 12;
 /// The attribute `oncebox_receipt`, which is stored as JSON. It has no payload.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Receipt {
-    /// Epoch microseconds at which the transaction was first sent. It is the first field, for [`set_time`](Self::set_time).
+    /// Epoch microseconds at which the transaction was built, or sent after a delay. It is the first field, for
+    /// [`set_time`](Self::set_time).
     pub(crate) at: i64,
     /// The seconds that its invocation had left for sending it.
     pub(crate) within: u32,
