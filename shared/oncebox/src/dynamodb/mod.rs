@@ -53,6 +53,6 @@ pub(crate) use table::{Action, Actions, INVALID_KEY, INVALID_TOKEN, Intent, Revi
 pub use table::{IntoAttribute, List, ListPage, Table, Write};
 
 /// Locks state that is consistent at every point at which a handler can panic.
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }

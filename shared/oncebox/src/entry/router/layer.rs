@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, resume_unwind};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use super::stored;
 use crate::dynamodb::guard::Run;
+use crate::dynamodb::lock;
 use crate::entry::caller::Sender;
 use crate::entry::problem::{ApiError, Kind};
 use crate::entry::request::{KEY_HEADER, Target, missing_key, parse_key};
@@ -92,19 +93,19 @@ impl Exchange {
     }
 
     pub(super) fn sender(&self) -> MutexGuard<'_, Sender> {
-        self.sender.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.sender)
     }
 
     pub(super) fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.progress)
     }
 
     pub(super) fn identity(&self) -> MutexGuard<'_, Option<String>> {
-        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.identity)
     }
 
     pub(super) fn first(&self) -> MutexGuard<'_, Option<Response>> {
-        self.first.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.first)
     }
 
     pub(super) fn has_key(&self) -> bool {
