@@ -89,6 +89,7 @@ pub(crate) async fn a_stored_refusal_is_sent_again(stack: &Stack, tool: &Tool<'_
     let refused = resolve(&["--not-executed"]);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("use --refused"), "{refused:?}");
     assert!(resolve(&["--refused"]).status.success());
+    assert!(tool.json(&["trace", "order-api#refusal"]).1["steps"].to_string().contains("resolved as refused"));
     // The response to the new request is lost.
     assert_eq!(deliver(stack, "order-api", "refusal").await, "unknown");
 }

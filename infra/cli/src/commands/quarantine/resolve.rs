@@ -107,8 +107,12 @@ pub(crate) async fn resolve(
         return Ok(done);
     }
     let user = aws.user().await?;
+    let action = match resolution {
+        Resolution::Executed(_) => "resolve as executed",
+        Resolution::Refused => "resolve as refused",
+        _ => "resolve as not executed",
+    };
     for (table, _, entry) in &entries {
-        let action = if arguments.executed { "resolve as executed" } else { "resolve as not executed" };
         audit::record_repair(aws, table, entry, &user, action).await?;
     }
     let deadline = Deadline::after(aws.database.now(), TIMEOUT);

@@ -122,6 +122,7 @@ impl Tables<'_> {
                 "edit" => What::Action("edit requested"),
                 "read" => What::Action("body read"),
                 "resolve as executed" => What::Action("resolved as executed"),
+                "resolve as refused" => What::Action("resolved as refused"),
                 "resolve as not executed" => What::Action("resolved as not executed"),
                 _ => What::REDRIVE,
             };
