@@ -228,6 +228,8 @@ async fn a_webhook_and_the_events_that_it_caused_are_one_story() {
         assert_eq!(webhook["caused"][0]["event_id"], "paid", "{trace}");
     }
     assert_eq!(aws.steps("evt_1"), ["producer written", "c0 applied"]);
+    let detail = aws.json(&["trace", "evt_1"]).1["steps"][0]["detail"].take();
+    assert_eq!(detail, "by /paylane, which is the EVENT_SOURCE of no function here");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -277,4 +279,26 @@ async fn a_fired_timer_is_followed_by_the_id_of_its_event() {
         assert_eq!(trace["story"][0]["event_id"], "overdue", "{trace}");
         assert!(searched != "order-1" || trace["story"][0]["caused"][0]["event_id"] == "released", "{trace}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_typo_in_a_rule_is_named_although_no_route_has_a_filter() {
+    let aws = FakeAws::start(1, |call, answer| {
+        let rule = json!({"ArnEquals": {"aws:SourceArn": "arn:aws:events:us-east-1:1:rule/platform/orders"}});
+        let policy = json!({"Statement": [{"Effect": "Allow", "Condition": rule}]});
+        let pattern = json!({"detail-type": ["OrderCreate"]});
+        answer.output = match call.name.as_str() {
+            "GetQueueAttributes" => json!({"Attributes": {"Policy": policy.to_string()}}),
+            "ListRuleNamesByTarget" => json!({"RuleNames": ["orders"]}),
+            "DescribeRule" => json!({"Name": "orders", "State": "ENABLED", "EventPattern": pattern.to_string()}),
+            "ListTargetsByRule" => json!({"Targets": [{"Id": "c0", "Arn": "arn:aws:sqs:us-east-1:1:c0"}]}),
+            _ if call.input["list_handlers"] == true => {
+                json!({"handlers": ["OrderCreated"], "ignored": [], "has_decoders": false})
+            }
+            _ => return,
+        };
+    })
+    .await;
+    let (_, trace) = aws.json(&["trace", "order-1"]);
+    assert_eq!(trace["warnings"][0]["event_type"], "OrderCreate", "{trace}");
 }

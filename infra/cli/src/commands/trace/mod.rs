@@ -82,8 +82,7 @@ impl Tracer<'_> {
 
     /// Compares handlers and subscriptions. An event that no consumer gets leaves no trace, unless the outbox keeps it.
     async fn warnings(&self, trace: &Trace) -> Vec<Warning> {
-        let filtered = self.subscriptions.as_ref().filter(|read| read.all.iter().any(|one| one.filter.is_object()));
-        let Some(subscriptions) = filtered else { return Vec::new() };
+        let Some(subscriptions) = &self.subscriptions else { return Vec::new() };
         // The story is complete without this, and the doctor says what cannot be read.
         let aws = self.aws.without_gaps();
         let mut reads = Vec::new();

@@ -10,12 +10,19 @@ use crate::wording::{self, count};
 
 /// Returns when the event was written and published. `is_rejected` says that its publisher has quarantined it.
 pub(super) async fn steps(aws: &Aws, system: &System, lead: &Lead, is_rejected: bool) -> Vec<Step> {
+    let source = lead.key.as_deref().and_then(|key| key.split_once('#')).map(|(source, _)| source);
     let Some(Row { table, event }) = &lead.row else {
-        let detail = if is_rejected { "but not accepted by every destination" } else { "and published" };
+        let is_own = |source: &str| system.functions.iter().any(|one| one.event_source() == Some(source));
+        let detail = match source {
+            _ if is_rejected => "but not accepted by every destination".to_owned(),
+            Some(source) if !source.is_empty() && !is_own(source) => {
+                format!("by {source}, which is the EVENT_SOURCE of no function here")
+            }
+            _ => "and published".to_owned(),
+        };
         return vec![Step::new(lead.written_at(), "producer", What::Written, detail)];
     };
-    let source = event.key.as_deref().and_then(|key| key.split_once('#')).map_or("producer", |(source, _)| source);
-    let written = Step::new(lead.written_at(), source, What::Written, "");
+    let written = Step::new(lead.written_at(), source.unwrap_or("producer"), What::Written, "");
     let mut relays = system.relays(table);
     let relay = match (relays.next(), relays.next()) {
         (Some(only), None) => &only.name,
