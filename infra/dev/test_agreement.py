@@ -13,7 +13,8 @@ def found(*filters, has_decoders=False, knows_senders=True):
 class Agreement(unittest.TestCase):
     def test_a_typo_is_named_from_both_sides(self):
         self.assertEqual(found(Filter(["Paid", "Place"], True)), ["has a handler for Placed", "subscribes to Place"])
-        self.assertEqual(found(Filter([{"prefix": "Pl"}], True)), ["has a handler for Paid"])
+        for condition in ({"prefix": "Pl"}, {"suffix": "ced"}, {"anything-but": "Paid"}, {"anything-but": ["Paid", "Viewed"]}):
+            self.assertEqual(found(Filter([condition], True)), ["has a handler for Paid"])
 
     def test_filters_that_deliver_every_handler_have_no_warning(self):
         for conditions in (["Paid", "Placed", "Viewed"], [{"wildcard": "P*"}], None):

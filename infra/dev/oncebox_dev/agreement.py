@@ -27,10 +27,7 @@ class Filter:
         return {each for each in self.conditions or () if isinstance(each, str)}
 
     def can_pass(self, event_type: str) -> bool:
-        def holds(condition: Any) -> bool:
-            return condition == event_type if isinstance(condition, str) else event_type.startswith(_prefix(condition))
-
-        return self.conditions is None or any(map(holds, self.conditions))
+        return self.conditions is None or any(_can_hold(each, event_type) for each in self.conditions)
 
 
 def disagreements(aws: Clients, names: Names, places: dict[str, str]) -> list[str]:
@@ -102,7 +99,19 @@ def _conditions(policy: str | None, key: str) -> list[Any] | None:
     return None
 
 
-def _prefix(condition: Any) -> str:
+def _can_hold(condition: Any, event_type: str) -> bool:
     """Any other operator can match every type."""
-    prefix = condition.get("prefix") if isinstance(condition, dict) else None
-    return prefix if isinstance(prefix, str) else ""
+    match condition:
+        case str(name):
+            return event_type == name
+        case {"prefix": str(prefix)}:
+            return event_type.startswith(prefix)
+        case {"suffix": str(suffix)}:
+            return event_type.endswith(suffix)
+        case {"anything-but": str(name)}:
+            return event_type != name
+        case {"anything-but": list(names)}:
+            return event_type not in names
+        case {"exists": bool(exists)}:
+            return exists
+    return True
