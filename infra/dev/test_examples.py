@@ -35,6 +35,10 @@ class Examples(unittest.TestCase):
         url = "http://e/2015-03-31/functions/shop-api/invocations"
         self.assertEqual(words({"Body": {"name": "O'Neil $HOME"}}), ["curl", url, "-d", '{"name": "O\'Neil $HOME"}'])
 
+    def test_a_path_goes_to_the_url_of_its_own_function(self):
+        urls = [Route("ANY", f"http://{name}", "/", function=f"shop-{name}") for name in ("refunds", "api")]
+        self.assertEqual(words({"Path": "/orders"}, *urls)[1], "http://api/orders")
+
     def test_a_path_goes_to_the_route_that_takes_it(self):
         others = [Route("GET", "http://get", "/orders/{id}"), Route("POST", "http://other", "/carts")]
         for path in ("/orders/o-1", "/orders/{id}", "/{proxy+}", "/"):

@@ -22,7 +22,7 @@ def commands(examples: dict[str, Json], endpoint: str, names: Names, routes: lis
         body, path = example.get("Body", {}), example.get("Path")
         if path is None:
             yield f"  curl {invocation_url(endpoint, names.functions[function])} \\"
-        elif route := _route_of(path, routes):
+        elif route := _route_of(path, [each for each in routes if each.function in ("", names.functions[function])]):
             host = f" -H 'host: {route.host}'" if route.host else ""
             yield f"  curl {shlex.quote(route.base + path)}{host} \\"
             yield "    -H 'content-type: application/json' -H 'idempotency-key: first' \\"

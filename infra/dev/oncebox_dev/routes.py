@@ -15,6 +15,7 @@ class Route(NamedTuple):
     base: str
     path: str  # which can have variables, such as {id} or {proxy+}
     host: str = ""  # the header by which the emulator finds the route, if the URL is not enough
+    function: str = ""  # only that of a function URL is known
 
     def __str__(self) -> str:
         return f"{self.method} {self.base}{self.path}" + (f" -H 'host: {self.host}'" if self.host else "")
@@ -41,7 +42,7 @@ def routes(aws: Clients, names: Names) -> Iterator[Route]:
                 for each in client.get_resources(restApiId=name, limit=500)["items"]:
                     yield from (Route(method, f"{base}/{stage}", each["path"]) for method in each.get("resourceMethods", {}))
     for function in names.functions.values():
-        yield from (Route("ANY", f"{endpoint}/_aws/lambda-url/{each}", "/") for each in function_urls(aws, function))
+        yield from (Route("ANY", f"{endpoint}/_aws/lambda-url/{each}", "/", function=function) for each in function_urls(aws, function))
 
 
 def function_urls(aws: Clients, function: str) -> list[str]:
