@@ -457,7 +457,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Condition: ListsTypes
     Properties: {
-      AlarmDescription: !Sub '${Name} acknowledges events without a handler. Add one, or remove the type from EventTypes.',
+      AlarmDescription: !Sub '${Name} acknowledges events without a handler. Add one, or remove the type from its filter.',
       Namespace: !If [SharesStack, !Select [4, !Ref Shared], !Ref Stack], MetricName: Unhandled,
       Dimensions: [{ Name: consumer, Value: !Ref Name }],
       Statistic: Sum, ComparisonOperator: GreaterThanThreshold, Threshold: 0, Period: 300, EvaluationPeriods: 1,

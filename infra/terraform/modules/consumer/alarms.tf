@@ -8,7 +8,7 @@ locals {
       metric      = "Quarantined", statistic = "Sum"
     })
     unhandled = merge(local.own_metric, {
-      description = "${var.name} acknowledges events without a handler. Add one, or remove the type from event_types."
+      description = "${var.name} acknowledges events without a handler. Add one, or remove the type from its filter."
       metric      = "Unhandled", statistic = "Sum", notifies = local.lists_types
     })
     # The tenth delivery of a failing message is about 15 minutes after the first.
