@@ -3,9 +3,10 @@
 use std::fmt::Write;
 use std::{io, thread};
 
-use crate::audit::Problem;
+use crate::audit::{Finding, Problem};
 use crate::page::{RELIABILITY, write_table};
 use crate::plan::{Failure, Fault, Plan, Target};
+use crate::provider::KEY_LIFETIME;
 use crate::run::{Report, run};
 use crate::topology::{Subscriber, Topic};
 
@@ -18,6 +19,8 @@ const HOUR: u64 = 3600;
 /// When the outage begins.
 const START: u64 = 600;
 const ORDERS_PER_SECOND: u64 = 10;
+/// How many calls can need an operator because the outage has outlasted their idempotency keys.
+const MAX_EXPIRED_CALLS: usize = 10;
 
 struct Outage {
     name: &'static str,
@@ -28,6 +31,14 @@ struct Outage {
     scale: u64,
     /// The consumers that the outage concerns.
     concerns: fn(Subscriber) -> bool,
+}
+
+impl Outage {
+    /// Returns whether the finding is a call in quarantine, whose key the provider can have forgotten during the outage.
+    fn may_expire(&self, finding: &Finding) -> bool {
+        let outlasts_keys = self.duration * 1000 >= KEY_LIFETIME;
+        outlasts_keys && finding.problem == Problem::NeedlessQuarantine && finding.subscriber.calls_provider()
+    }
 }
 
 fn outages() -> Vec<Outage> {
@@ -131,7 +142,11 @@ fn row(outage: &Outage) -> (String, bool) {
     }
     let minutes = report.recovery.div_ceil(60);
     writeln!(row, " | {} |", if is_stuck { "not within 30 min".to_owned() } else { format!("{minutes} min") }).unwrap();
-    (row, report.findings.is_empty() && delay.unwrap_or_default() < 60)
+    let mistakes: Vec<_> = report.findings.iter().filter(|finding| !outage.may_expire(finding)).collect();
+    for finding in &mistakes {
+        eprintln!("{}: {finding}", outage.name);
+    }
+    (row, mistakes.is_empty() && parked <= MAX_EXPIRED_CALLS && delay.unwrap_or_default() < 60)
 }
 
 /// Returns the number of effects that there should be.
