@@ -1,6 +1,6 @@
 //! A redo stores what the first commit has stored, or waits.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use oncebox::config::Reader;
@@ -22,6 +22,14 @@ struct Noted {
     values: HashMap<String, String>,
 }
 oncebox::event!(Noted = "Noted", aggregate "Note", id id);
+
+#[derive(Serialize, Deserialize)]
+struct Tagged {
+    id: String,
+    ranking: Vec<u64>,
+    tags: Vec<HashMap<String, Option<HashSet<String>>>>,
+}
+oncebox::event!(Tagged = "Tagged", aggregate "Note", id id);
 
 fn data() -> Table {
     Table::new("data", ["id"])
@@ -48,6 +56,19 @@ async fn invoice(order: Message<Value>) -> Result<Effects, HandlerError> {
     })
 }
 
+async fn tag(order: Message<Value>) -> Result<Effects, HandlerError> {
+    let mut ranking = Vec::from_iter(0..30);
+    let mut names = Vec::from_iter((0..20).map(|name| format!("[\"{name}\"]")));
+    match order["draws"].as_str() {
+        Some("order") => fastrand::shuffle(&mut ranking),
+        Some("member") => names.push(fastrand::u64(..).to_string()),
+        _ => {}
+    }
+    let set = |skipped: usize| (skipped.to_string(), Some(names.iter().skip(skipped).cloned().collect()));
+    let tagged = || Tagged { id: "n".into(), ranking: ranking.clone(), tags: vec![[0, 5, 30].map(set).into()] };
+    Ok(Effects::new().apply(data().item("tags").add("n", 1)).emit(tagged()).schedule("again", DAY, tagged()))
+}
+
 /// Emits what is left.
 async fn take(_: Message<Value>, reads: Reads) -> Result<Effects, HandlerError> {
     let stock: Option<HashMap<String, Value>> = reads.get_item(&data(), "stock").await?;
@@ -61,7 +82,7 @@ async fn fill(_: Message<Value>) -> Result<Effects, HandlerError> {
 fn shop() -> Shop {
     let mut shop = Shop::new();
     shop.configure = |builder| {
-        let builder = builder.on_type("Cart", open_cart).on_type("Invoice", invoice);
+        let builder = builder.on_type("Cart", open_cart).on_type("Invoice", invoice).on_type("Tag", tag);
         builder.on_type("Take", take).on_type("TakeToo", take).on_type("Fill", fill)
     };
     shop
@@ -123,6 +144,17 @@ async fn a_handler_that_emits_a_new_id_waits() {
             assert_eq!(shop.decide("invoice", decision.clone()).await, []);
             assert_eq!((shop.memory.items("data").len(), shop.sent()), (decision.accepts.into(), sent));
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_order_of_a_set_is_no_difference_but_that_of_a_list_is() {
+    for (draws, waits) in [("nothing", 0), ("member", 1), ("order", 1)] {
+        let mut shop = shop();
+        let backup = shop.backup().await;
+        shop.send_body(event("Tag", "tag", json!({"draws": draws}))).await;
+        shop.restore(&backup).await;
+        assert_eq!((shop.redo().await.len(), shop.memory.items("data").len()), (waits, 1 - waits), "{draws}");
     }
 }
 

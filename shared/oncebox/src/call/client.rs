@@ -15,7 +15,7 @@ use super::response::Response;
 use crate::effect::error::HandlerError;
 use crate::effect::{Effects, Reads};
 use crate::engine::Verdict;
-use crate::event::finite;
+use crate::event::inspect;
 
 /// Stored in place of the header of the idempotency key, which only the client knows.
 const KEY_HEADER: &str = "(set by the client)";
@@ -72,7 +72,7 @@ impl ClientCall {
                 call(input, key).await.map(response)
             })
         });
-        let input = serde_json::to_vec(&input).ok().filter(|_| finite::check(&input).is_ok());
+        let input = serde_json::to_vec(&input).ok().filter(|_| inspect::check_finite(&input).is_ok());
         let function = input.is_some().then_some(function);
         let idempotency = Idempotency::Key { header: KEY_HEADER.to_owned(), lifetime: key_lifetime };
         let mut plan = Plan::new(Request::through_client(input.unwrap_or_default()), idempotency);

@@ -3,7 +3,7 @@ use reqwest::{Method, Url};
 use serde::Serialize;
 
 use crate::effect::error::HandlerError;
-use crate::event::finite;
+use crate::event::inspect;
 use crate::telemetry::Mistake;
 
 /// Bytes of a request body, which is stored together with the response in one item of at most 400 KB.
@@ -103,7 +103,8 @@ impl Request {
     /// # Errors
     /// Returns a permanent error if `value` cannot be written as JSON.
     pub fn json<T: Serialize + ?Sized>(self, value: &T) -> Result<Self, HandlerError> {
-        finite::check(&value).map_err(|problem| HandlerError::permanent(format!("the request body {problem}")))?;
+        inspect::check_finite(&value)
+            .map_err(|problem| HandlerError::permanent(format!("the request body {problem}")))?;
         // The error of serde_json can quote the data.
         let body = serde_json::to_vec(value)
             .map_err(|_| HandlerError::permanent("the request body cannot be written as JSON"))?;

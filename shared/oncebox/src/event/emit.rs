@@ -1,6 +1,6 @@
 use serde_json::value::RawValue;
 
-use super::finite::{self, Unwritable};
+use super::inspect::{self, Unwritable};
 use super::{Cause, Envelope, Event, Extensions};
 
 /// An event for the outbox, whose data is serialised immediately, while id, time and source are added by the commit.
@@ -31,11 +31,17 @@ pub struct Emit {
     inherits_extensions: bool,
     #[debug(skip)]
     data: Result<Box<RawValue>, Unwritable>,
+    /// The data with its sets sorted, if it has any. A `HashSet` has another order in every run of a handler.
+    #[debug(skip)]
+    sorted_data: Option<Box<RawValue>>,
 }
 
 impl Emit {
     /// Serialises the event. If it contains NaN or infinity, its commit fails.
     pub fn new<E: Event>(event: &E) -> Self {
+        let data = to_json(event);
+        let with_lists = data.as_ref().ok().filter(|json| json.get().contains('['));
+        let sorted = with_lists.and_then(|json| inspect::with_sorted_sets(event, json.get()));
         Self {
             id: None,
             event_type: E::TYPE,
@@ -48,7 +54,8 @@ impl Emit {
             hops: 0,
             extensions: Extensions::default(),
             inherits_extensions: true,
-            data: to_json(event),
+            data,
+            sorted_data: sorted.and_then(|json| RawValue::from_string(json).ok()),
         }
     }
 
@@ -109,11 +116,11 @@ impl Emit {
         format!("{}#{}", self.aggregate_type, self.aggregate_id)
     }
 
-    /// Returns a hash of type, aggregate and data, which does not depend on the order of an object's members.
+    /// Returns a hash of type, aggregate and data, which does not depend on the order of the members of an object or a set.
     pub(crate) fn content_hash(&self) -> String {
         let hash =
             |data| super::content::Canonical::of(data).hash([self.event_type, self.aggregate_type, &self.aggregate_id]);
-        self.data.as_deref().map(hash).unwrap_or_default()
+        self.sorted_data.as_deref().or(self.data.as_deref().ok()).map(hash).unwrap_or_default()
     }
 
     pub(crate) fn route_name(&self) -> &str {
@@ -171,7 +178,7 @@ impl Emit {
 fn to_json(event: &impl Event) -> Result<Box<RawValue>, Unwritable> {
     let json = serde_json::value::to_raw_value(event).map_err(|_| Unwritable::Other)?;
     if json.get().contains("null") {
-        finite::check(event)?;
+        inspect::check_finite(event)?;
     }
     Ok(json)
 }

@@ -28,8 +28,8 @@ mod define;
 mod emit;
 mod envelope;
 pub(crate) mod extensions;
-pub(crate) mod finite;
 pub(crate) mod identity;
+pub(crate) mod inspect;
 pub(crate) mod lenient;
 mod message;
 #[cfg(any(feature = "consumer", feature = "relay"))]

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::exact::{self, Long, is_long};
 use crate::dynamodb::{Item, mismatch};
-use crate::event::finite::{self, Unwritable};
+use crate::event::inspect::{self, Unwritable};
 
 /// Significant digits of a number (DynamoDB quotas, "Number").
 const MAX_DIGITS: u64 = 38;
@@ -40,9 +40,9 @@ impl<T: Serialize> IntoAttribute<()> for T {
                 type_name::<T>()
             )
         })?;
-        value.into_attribute().map_err(|problem| match finite::check(&self) {
+        value.into_attribute().map_err(|problem| match inspect::check_finite(&self) {
             Err(Unwritable::NotFinite(field)) => {
-                let place = if field == finite::ROOT { String::new() } else { format!(" in {field:?}") };
+                let place = if field == inspect::ROOT { String::new() } else { format!(" in {field:?}") };
                 format!("has NaN or infinity{place}, which DynamoDB cannot store; use an Option or a string")
             }
             Ok(()) | Err(Unwritable::Other) => problem,
