@@ -369,7 +369,7 @@ impl Execution<'_> {
         let (committer, delivery) = (self.committer, self.delivery);
         let then = |reads| (self.plan.then)(response.clone(), reads);
         let commit = |effects: Result<_, HandlerError>| async {
-            Ok(committer.commit(effects?, delivery, end_call.clone()).await)
+            Ok(committer.commit(effects?, delivery, end_call.as_ref()).await)
         };
         delivery.run_until_done(&committer.database, then, Result::is_ok, commit).await
     }

@@ -59,7 +59,7 @@ impl Processor {
                 Box::pin(self.committer.as_first_copy(delivery, self.run_or_redo(handler.as_ref(), delivery))).await
             }
             Ok(handler) => self.run_or_redo(handler.as_ref(), delivery).await,
-            Err(Verdict::Unhandled) => self.advance_unhandled(delivery).await,
+            Err(Verdict::Unhandled) => Box::pin(self.advance_unhandled(delivery)).await,
             Err(verdict) => self.unless_applied(verdict, delivery).await,
         }
     }
@@ -161,17 +161,18 @@ impl Processor {
     /// Commits what one run of the handler has returned. The error is the verdict of work that is not [accepted](Self::accept).
     async fn commit(&self, work: Result<Work, HandlerError>, delivery: &Delivery<'_>) -> Result<Attempt, Verdict> {
         let committer = &self.committer;
+        // A future is as large as its largest branch, so all but the usual one are in boxes.
         Ok(match self.accept(work, delivery).await? {
             Work::Transaction(effects) => committer.commit(effects, delivery, None).await,
-            Work::Write(SingleWrite(write)) => committer.write(write.as_ref(), delivery).await,
-            Work::Change(change) => committer.change(*change, delivery).await,
+            Work::Write(SingleWrite(write)) => Box::pin(committer.write(write.as_ref(), delivery)).await,
+            Work::Change(change) => Box::pin(committer.change(*change, delivery)).await,
             #[cfg(feature = "http")]
             Work::Call(call) => {
                 debug_assert!(!delivery.turn.is_provisional(), "a provisional run causes no call");
                 Attempt::Done(Box::pin(self.calls.run(*call, Mode::Deliver, committer, delivery)).await)
             }
             #[cfg(feature = "http")]
-            Work::InsteadOfCall(effects) => self.calls.commit_instead(effects, committer, delivery).await,
+            Work::InsteadOfCall(effects) => Box::pin(self.calls.commit_instead(effects, committer, delivery)).await,
         })
     }
 

@@ -148,7 +148,7 @@ impl Calls {
     ) -> Attempt {
         let key = PendingCall::key_of(&committer.consumer, delivery.event);
         match self.table.as_ref().map(|table| PendingCall::check_absent(table, key)).transpose() {
-            Ok(check) => Box::pin(committer.commit(effects, delivery, check)).await,
+            Ok(check) => committer.commit(effects, delivery, check.as_ref()).await,
             Err(error) => Attempt::Done(Verdict::Permanent(error.to_string())),
         }
     }

@@ -32,7 +32,8 @@ fn queue_url(arn: &str) -> Result<String, &'static str> {
 #[cfg(feature = "aws")]
 impl SqsQueue {
     async fn client(&self) -> &Client {
-        self.client.get_or_init(async || Client::new(&crate::aws::config().await)).await
+        // Without the box, every request would copy the large future that loads the configuration.
+        self.client.get_or_init(async || Client::new(&Box::pin(crate::aws::config()).await)).await
     }
 }
 

@@ -109,7 +109,8 @@ impl Store for DynamoStore {
                 return Ok(item);
             }
             let request = self.client.get_item().table_name(table).set_key(Some(key)).consistent_read(true);
-            let response = request.send().await.map_err(|error| store_error("GetItem", table, error))?;
+            // In a box, so that a shared read does not pay for the SDK's large future.
+            let response = Box::pin(request.send()).await.map_err(|error| store_error("GetItem", table, error))?;
             Ok(response.item)
         })
     }

@@ -16,9 +16,9 @@ impl Committer {
         &self,
         effects: Effects,
         delivery: &Delivery<'_>,
-        end_call: Option<TransactWriteItem>,
+        end_call: Option<&TransactWriteItem>,
     ) -> Attempt {
-        match self.commit_once(effects, delivery, end_call.clone()).await {
+        match self.commit_once(effects, delivery, end_call).await {
             // The inbox remembers a stale event too. Otherwise, a copy could be applied when the condition is true again.
             Attempt::Done(Verdict::Stale) => stale(self.commit_once(Effects::new(), delivery, end_call).await),
             attempt => attempt,
@@ -29,7 +29,7 @@ impl Committer {
         &self,
         effects: Effects,
         delivery: &Delivery<'_>,
-        end_call: Option<TransactWriteItem>,
+        end_call: Option<&TransactWriteItem>,
     ) -> Attempt {
         let Some(key) = self.inbox_key(delivery.event, delivery.now) else {
             return Attempt::Done(Verdict::Transient("the consumer has no inbox table; set INBOX_TABLE".to_owned()));

@@ -32,7 +32,7 @@ impl Committer {
         has_writes: bool,
         writes: impl FnOnce() -> Result<Vec<TransactWriteItem>, String>,
         mut outgoing: Outgoing,
-        end_call: Option<TransactWriteItem>,
+        end_call: Option<&TransactWriteItem>,
         delivery: &Delivery<'_>,
     ) -> Result<(Vec<TransactWriteItem>, OutboxRows), Verdict> {
         let row = key.map(|key| self.inbox_put(key, has_writes, &mut outgoing, delivery)).transpose()?;
@@ -43,7 +43,7 @@ impl Committer {
         actions.extend(row);
         actions.extend(writes);
         actions.extend(puts);
-        actions.extend(end_call);
+        actions.extend(end_call.cloned());
         check_size(&actions).map_err(Verdict::Permanent)?;
         Ok((actions, rows))
     }
@@ -51,7 +51,7 @@ impl Committer {
     /// Commits a transaction that adds `rows` to the outbox. `explain` says what its failure means.
     pub(super) async fn transact(
         &self,
-        mut commit: PendingCommit,
+        mut commit: Box<PendingCommit>,
         OutboxRows { rows, countdowns }: OutboxRows,
         delivery: &Delivery<'_>,
         explain: impl FnOnce(&WriteError) -> Attempt,

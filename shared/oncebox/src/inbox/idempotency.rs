@@ -182,14 +182,14 @@ impl IdempotentRequest {
             (inbox_row::CONTENT_HASH, string(&self.body_hash)),
             (inbox_row::RESPONSE, string(body)),
         ];
-        let action = table.put(&self.pk, now.as_second().saturating_add(window), attributes);
-        let mut action = action.map_err(|error| error.to_string())?;
+        let put = table.put(&self.pk, now.as_second().saturating_add(window), attributes);
+        let mut put = put.map_err(|error| error.to_string())?;
         for (name, value) in [(inbox_row::RESPONSE_HEAD, head), (inbox_row::REQUEST_HASH, &self.exact_hash)] {
-            if let (Some(put), Some(value)) = (&mut action.put, value) {
+            if let Some(value) = value {
                 put.item.insert(name.to_owned(), string(value));
             }
         }
-        Ok(action)
+        Ok(TransactWriteItem::builder().put(put).build())
     }
 
     /// Returns a put whose condition is never true, so that it fails with the request's row if there is one. The role of an

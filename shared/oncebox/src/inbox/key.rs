@@ -136,14 +136,7 @@ impl InboxKey {
     /// # Errors
     /// The SDK cannot fail to build a complete put.
     pub fn put(&self) -> Result<TransactWriteItem, BuildError> {
-        let attributes = [
-            (inbox_row::PROCESSED_AT, number(self.processed_at)),
-            (inbox_row::EVENT_TYPE, string(&self.event.event_type)),
-            (inbox_row::CONTENT_HASH, string(self.event.content_hash())),
-        ];
-        let mut action = self.table.put(&self.pk, self.expires_at, attributes)?;
-        action.put.iter_mut().for_each(|put| self.table.rows().convert(&mut put.item));
-        Ok(action)
+        self.put_with(None, None, false)
     }
 
     /// Returns the key with another time of processing, in epoch milliseconds.
@@ -158,16 +151,20 @@ impl InboxKey {
         mark: Option<i64>,
         is_redo: bool,
     ) -> Result<TransactWriteItem, BuildError> {
-        let mut action = self.put()?;
-        if let Some(put) = &mut action.put {
-            put.item.extend(receipt.map(|receipt| (inbox_row::RECEIPT.to_owned(), string(receipt.to_json()))));
-            put.item.extend(mark.map(|mark| (inbox_row::RESTORE.to_owned(), number(mark))));
-            if let Some(mark) = mark.filter(|_| is_redo) {
-                (put.condition_expression, put.expression_attribute_names) = (Some(NOT_REDONE.to_owned()), None);
-                put.expression_attribute_values = Some([(":restore".to_owned(), number(mark))].into());
-            }
+        let attributes = [
+            (inbox_row::PROCESSED_AT, number(self.processed_at)),
+            (inbox_row::EVENT_TYPE, string(&self.event.event_type)),
+            (inbox_row::CONTENT_HASH, string(self.event.content_hash())),
+        ];
+        let mut put = self.table.put(&self.pk, self.expires_at, attributes)?;
+        self.table.rows().convert(&mut put.item);
+        put.item.extend(receipt.map(|receipt| (inbox_row::RECEIPT.to_owned(), string(receipt.to_json()))));
+        put.item.extend(mark.map(|mark| (inbox_row::RESTORE.to_owned(), number(mark))));
+        if let Some(mark) = mark.filter(|_| is_redo) {
+            (put.condition_expression, put.expression_attribute_names) = (Some(NOT_REDONE.to_owned()), None);
+            put.expression_attribute_values = Some([(":restore".to_owned(), number(mark))].into());
         }
-        Ok(action)
+        Ok(TransactWriteItem::builder().put(put).build())
     }
 
     /// Returns a check that fails if the key exists.

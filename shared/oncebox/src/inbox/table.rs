@@ -3,9 +3,7 @@ use std::sync::Arc;
 
 use aws_sdk_dynamodb::error::BuildError;
 use aws_sdk_dynamodb::types::builders::ConditionCheckBuilder;
-use aws_sdk_dynamodb::types::{
-    AttributeValue, ConditionCheck, Put, ReturnValuesOnConditionCheckFailure, TransactWriteItem,
-};
+use aws_sdk_dynamodb::types::{AttributeValue, ConditionCheck, Put, ReturnValuesOnConditionCheckFailure};
 
 use super::layout::{InboxLayout, Rows};
 use crate::config::Reader;
@@ -174,25 +172,25 @@ impl InboxTable {
             .map(|(name, value)| (String::from(&**name), string(value)))
     }
 
-    /// Returns the action that adds a row, and that fails with the existing row if there is one.
+    /// Returns the put that adds a row, and that fails with the existing row if there is one.
     pub(super) fn put<const N: usize>(
         &self,
         pk: &str,
         expires_at: i64,
         attributes: [(&str, AttributeValue); N],
-    ) -> Result<TransactWriteItem, BuildError> {
+    ) -> Result<Put, BuildError> {
         let mut row = Item::with_capacity(N + 4);
         row.extend(attributes.map(|(name, value)| (name.to_owned(), value)));
         row.insert(String::from(&*self.ttl), number(expires_at));
         row.extend(self.key_attributes(pk));
         let (condition, names) = self.is_absent();
-        let put = Put::builder()
+        Put::builder()
             .table_name(self.name())
             .set_item(Some(row))
             .condition_expression(condition)
             .set_expression_attribute_names(names)
-            .return_values_on_condition_check_failure(ReturnValuesOnConditionCheckFailure::AllOld);
-        Ok(TransactWriteItem::builder().put(put.build()?).build())
+            .return_values_on_condition_check_failure(ReturnValuesOnConditionCheckFailure::AllOld)
+            .build()
     }
 
     /// Returns a check that fails with the existing row if there is one.

@@ -50,7 +50,7 @@ impl Quarantine {
         let get = sharing_reads(self.database.get(&self.table, key(owner, message_id)));
         let read = if may_read { Some(get.await) } else { None };
         let row = match read.filter(|read| !matches!(read, Err(error) if error.code == "AccessDeniedException")) {
-            None => self.read_by_write(owner, message_id, deadline).await?,
+            None => Box::pin(self.read_by_write(owner, message_id, deadline)).await?,
             Some(Err(error)) if matches!(&*error.code, "ResourceNotFoundException" | "ValidationException") => None,
             Some(row) => row?,
         };

@@ -11,6 +11,7 @@ use crate::dynamodb::pace::{Lane, hash};
 
 type RestartTimers = Box<dyn Fn(&mut [TransactWriteItem], Timestamp) + Send + Sync>;
 
+/// It is always in a box, because it passes through many futures and collections.
 pub(crate) struct PendingCommit {
     /// As they are sent alone.
     pub(super) actions: Vec<TransactWriteItem>,
@@ -41,9 +42,9 @@ pub(crate) struct PendingCommit {
 
 impl PendingCommit {
     /// Creates a commit that has a transaction of its own.
-    pub(crate) fn new(actions: Vec<TransactWriteItem>) -> Self {
+    pub(crate) fn new(actions: Vec<TransactWriteItem>) -> Box<Self> {
         let intents = actions.iter().map(Intent::of).collect();
-        Self::with(actions, intents)
+        Box::new(Self::with(actions, intents))
     }
 
     /// Creates the commit of a handler's effects. The inbox key is the first action, and the handler's `writes` follow.
@@ -54,18 +55,18 @@ impl PendingCommit {
         timer: impl Fn(Address<'_>) -> Option<ItemId>,
         seen: Seen,
         event_key: &str,
-    ) -> Self {
+    ) -> Box<Self> {
         let count = writes.len();
         let other = |action| Address::of(action).and_then(&timer).map_or_else(|| Intent::of(action), Intent::timer);
         let others = actions.iter().skip(1 + count).map(other);
         let intents = std::iter::once(Intent::default()).chain(writes).chain(others).collect();
-        Self {
+        Box::new(Self {
             seen,
             event: Some(hash(event_key)),
             writes: count,
             max_group: usize::MAX,
             ..Self::with(actions, intents)
-        }
+        })
     }
 
     fn with(actions: Vec<TransactWriteItem>, intents: Vec<Intent>) -> Self {

@@ -243,7 +243,7 @@ impl Turn<'_> {
     }
 
     /// Commits the transaction of the event, alone or as part of a larger one.
-    pub(crate) async fn commit(&self, mut commit: PendingCommit, deadline: Deadline) -> Result<(), NotCommitted> {
+    pub(crate) async fn commit(&self, mut commit: Box<PendingCommit>, deadline: Deadline) -> Result<(), NotCommitted> {
         let (database, now) = (&self.coordinator.writer.database, Instant::now());
         let last_attempt = now + deadline.remaining(database.now()).saturating_sub(LAST_ATTEMPT);
         let TurnState { began, sources, .. } = *lock(&self.state);

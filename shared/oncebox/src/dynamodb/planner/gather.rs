@@ -23,7 +23,7 @@ impl Planner {
     pub(super) fn start_gathering(
         &mut self,
         leader: Id,
-        commit: PendingCommit,
+        commit: Box<PendingCommit>,
         admission: Admission,
         pace: &Pace,
         now: Instant,
@@ -97,7 +97,7 @@ impl Planner {
     /// Decides what a group does with a waiting member. It answers `Misfit::Outdated` only if a run on its copies can help.
     fn fit(&self, id: Id, member: &Member, open: &OpenGroup, pace: &Pace, now: Instant) -> Result<Admission, Misfit> {
         let OpenGroup { group, leader, .. } = open;
-        let commit = member.commit.as_ref().filter(|commit| group.could_take(commit, member.is_provisional()));
+        let commit = member.commit.as_deref().filter(|commit| group.could_take(commit, member.is_provisional()));
         let commit = commit.ok_or(Misfit::Skipped)?;
         // The events of a message commit in their order.
         if !self.predecessors(id).all(|earlier| group.commits(earlier)) {

@@ -29,7 +29,7 @@ pub(super) struct Group {
 /// A member with its commit, while a group has that.
 pub(super) struct GroupMember {
     pub(super) id: Id,
-    pub(super) commit: PendingCommit,
+    pub(super) commit: Box<PendingCommit>,
     /// For each of its actions, the net write that replaces it.
     pub(super) nets: Vec<Option<usize>>,
     /// The positions of its actions whose condition is false on the copies. With one, it has no action in the transaction.
@@ -54,7 +54,7 @@ pub(super) struct Admission {
 
 impl Group {
     /// Creates a group whose only member sends its own actions.
-    pub(super) fn alone(id: Id, commit: PendingCommit) -> Self {
+    pub(super) fn alone(id: Id, commit: Box<PendingCommit>) -> Self {
         Self { members: vec![GroupMember { id, commit, nets: Vec::new(), refused: Vec::new() }], ..Self::default() }
     }
 
@@ -119,7 +119,12 @@ impl Group {
         })
     }
 
-    pub(super) fn admit(&mut self, id: Id, commit: PendingCommit, Admission { changed, folded, refused }: Admission) {
+    pub(super) fn admit(
+        &mut self,
+        id: Id,
+        commit: Box<PendingCommit>,
+        Admission { changed, folded, refused }: Admission,
+    ) {
         for (item, net) in changed {
             match self.nets.iter_mut().find(|(known, _)| *known == item) {
                 Some((_, old)) => *old = net,
@@ -168,11 +173,16 @@ impl Group {
         let members = self.members.iter().filter(|member| member.refused.is_empty());
         let own =
             members.flat_map(|member| member.commit.actions.iter().zip(&member.nets)).filter(|(_, net)| net.is_none());
-        let nets = self.nets.iter().map(|(_, net)| match net {
-            NetWrite::Item { fold, .. } => fold.action(),
-            NetWrite::Timer(action) => Some(TransactWriteItem::clone(action)),
-        });
-        own.map(|(action, _)| Some(action.clone())).chain(nets).collect()
+        // Actions are large, and a list that grows would move each several times.
+        let mut actions = Vec::with_capacity(self.actions);
+        own.for_each(|(action, _)| actions.push(action.clone()));
+        for (_, net) in &self.nets {
+            actions.push(match net {
+                NetWrite::Item { fold, .. } => fold.action()?,
+                NetWrite::Timer(action) => TransactWriteItem::clone(action),
+            });
+        }
+        Some(actions)
     }
 
     /// Returns for each member the positions of its actions in the transaction. A refused one has none.

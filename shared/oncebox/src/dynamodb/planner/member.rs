@@ -19,7 +19,7 @@ pub(super) struct Member {
     pub(super) message: Option<usize>,
     pub(super) state: State,
     /// Its last commit, unless a group has it.
-    pub(super) commit: Option<PendingCommit>,
+    pub(super) commit: Option<Box<PendingCommit>>,
     /// When its last run began.
     pub(super) began: Tick,
     pub(super) basis: Basis,
@@ -96,7 +96,7 @@ impl Member {
     }
 
     pub(super) fn is_slow(&self) -> bool {
-        self.commit.as_ref().is_some_and(PendingCommit::is_slow)
+        self.commit.as_deref().is_some_and(PendingCommit::is_slow)
     }
 
     /// Returns whether another process has made its own guard false.
@@ -106,7 +106,7 @@ impl Member {
 
     /// Returns whether its last run is provisional, or has probably read values that have changed.
     pub(super) fn is_outdated(&self, lanes: &Lanes) -> bool {
-        let Some(commit) = self.commit.as_ref().filter(|_| !self.is_provisional()) else { return true };
+        let Some(commit) = self.commit.as_deref().filter(|_| !self.is_provisional()) else { return true };
         let has_changed = |lane: Lane| self.has_paused || lanes.get(lane).changed > self.began;
         // Another process may have changed other attributes, and a transaction finds that out sooner than a slow run.
         let is_worth_trying = commit.is_slow() && !self.has_lost();
@@ -153,7 +153,7 @@ impl Member {
     /// Lets it run on the copies of a group. Returns its reads of committed items, unless one is known to have changed.
     pub(super) fn run_provisionally(&mut self, group: Tick, lanes: &Lanes) -> Option<&Seen> {
         if !self.is_outdated(lanes) {
-            self.committed_reads = self.commit.as_ref().map(|commit| (commit.seen.clone(), self.began));
+            self.committed_reads = self.commit.as_deref().map(|commit| (commit.seen.clone(), self.began));
         }
         (self.state, self.basis) = (State::Running, Basis::CopiesOf(group));
         let (seen, began) = self.committed_reads.as_ref()?;

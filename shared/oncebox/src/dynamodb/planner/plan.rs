@@ -37,7 +37,8 @@ impl Planner {
     fn line(&self, pace: &Pace, now: Instant) -> Vec<Id> {
         let waiting = self.members.iter().filter(|(_, member)| member.state == State::Waiting);
         let place = |(id, member): (&Id, &Member)| {
-            let risk = member.commit.as_ref().map_or(Risk::Low, |commit| member.risk(commit, &self.losses, pace, now));
+            let risk =
+                member.commit.as_deref().map_or(Risk::Low, |commit| member.risk(commit, &self.losses, pace, now));
             // Slow handlers that have lost take turns, because one of them could otherwise use the whole invocation.
             (risk, if member.is_slow() { member.losses.count } else { 0 }, *id)
         };
@@ -53,9 +54,9 @@ impl Planner {
             return;
         }
         let Some(member) = self.members.get(&id) else { return };
-        let lanes = member.commit.as_ref().map(|commit| commit.lanes.clone()).unwrap_or_default();
+        let lanes = member.commit.as_deref().map(|commit| commit.lanes.clone()).unwrap_or_default();
         let is_likely_to_commit = |commit| member.risk(commit, &self.losses, pace, now) < Risk::High;
-        if member.commit.as_ref().is_some_and(is_likely_to_commit) && !member.is_outdated(&self.lanes) {
+        if member.commit.as_deref().is_some_and(is_likely_to_commit) && !member.is_outdated(&self.lanes) {
             self.overtake_losers(&lanes);
         }
         if !self.await_turn(id, &lanes, pace, now) {
@@ -101,7 +102,7 @@ impl Planner {
                     || member.last_attempt.is_some_and(|last| end > last)
             }
             // Members that can fold leave the line in groups, so waiting for them is cheap.
-            None if member.commit.as_ref().is_some_and(PendingCommit::can_fold) => false,
+            None if member.commit.as_deref().is_some_and(PendingCommit::can_fold) => false,
             None => {
                 let delays_others = self.traffic.is_delayed_by(self.commits_in(lane), self.lanes.get(lane).is_cut);
                 pace.is_line_too_long(since, delays_others, now)
@@ -162,9 +163,9 @@ impl Planner {
     /// Outdated members that wait for the same item and also read other items run at the same time, and the leader's group
     /// waits for them. One after the other, their reads would take so long that another process commits first.
     fn run_again(&mut self, leader: Id) {
-        let own = self.members.get(&leader).and_then(|member| member.commit.as_ref()).filter(|own| own.can_fold());
+        let own = self.members.get(&leader).and_then(|member| member.commit.as_deref()).filter(|own| own.can_fold());
         let runs_too = |(id, member): (&Id, &Member)| {
-            let (own, other) = own.zip(member.commit.as_ref())?;
+            let (own, other) = own.zip(member.commit.as_deref())?;
             let has_no_copy = |id: &Option<_>| id.as_ref().is_none_or(|id| !own.lanes.contains(&Lane::of(id)));
             let is_ready =
                 member.state == State::Waiting && member.can_run_early() && self.predecessors(*id).next().is_none();
@@ -183,7 +184,7 @@ impl Planner {
     }
 
     /// Sends the commit of a leader, or starts a group if others may join it.
-    fn open_group(&mut self, id: Id, mut commit: PendingCommit, pace: &Pace, now: Instant) {
+    fn open_group(&mut self, id: Id, mut commit: Box<PendingCommit>, pace: &Pace, now: Instant) {
         let Some(member) = self.members.get(&id) else { return };
         let has_neighbour = self.commits().any(|other| other.shares_lane(&commit));
         let has_next = self.message_with_next(member).is_some();

@@ -122,7 +122,7 @@ impl Planner {
     }
 
     /// Lets an event wait with the commit of a run that began at `began`.
-    pub(super) fn submit(&mut self, id: Id, mut commit: PendingCommit, began: Tick, last_attempt: Instant) {
+    pub(super) fn submit(&mut self, id: Id, mut commit: Box<PendingCommit>, began: Tick, last_attempt: Instant) {
         self.traffic.submitted += usize::from(!self.members.contains_key(&id));
         let member = self.members.entry(id).or_default();
         // The limit has come from a failed transaction, whose cause another run does not remove.
@@ -173,7 +173,7 @@ impl Planner {
 impl Planner {
     /// Returns the last commits of the members that are in no group.
     pub(super) fn commits(&self) -> impl Iterator<Item = &PendingCommit> {
-        self.members.values().filter_map(|member| member.commit.as_ref())
+        self.members.values().filter_map(|member| member.commit.as_deref())
     }
 
     /// Returns the earlier events of the same message that have not ended.

@@ -42,7 +42,7 @@ impl Actions {
         let mut built = (Vec::with_capacity(self.0.len()), Vec::with_capacity(self.0.len()));
         for action in self.0 {
             let (action, intent) = action.build(seen)?;
-            built.0.push(action);
+            built.0.push(*action);
             built.1.push(intent);
         }
         Ok(built)
@@ -68,12 +68,12 @@ impl Actions {
 }
 
 impl Action {
-    fn build(self, seen: &Seen) -> Result<(TransactWriteItem, Intent), String> {
+    fn build(self, seen: &Seen) -> Result<(Box<TransactWriteItem>, Intent), String> {
         match self {
             Self::Sdk(mut action) => {
                 let intent = sdk_intent(&action, seen).unwrap_or_default();
                 intent.ask_for_item(&mut action);
-                Ok((*action, intent))
+                Ok((action, intent))
             }
             Self::Typed(Write { table, parts, orderings }) => parts
                 .and_then(|parts| build_typed(Arc::clone(&table), parts, orderings, seen))
@@ -122,7 +122,7 @@ fn build_typed(
     mut parts: Parts,
     orderings: Vec<Ordering>,
     seen: &Seen,
-) -> Result<(TransactWriteItem, Intent), String> {
+) -> Result<(Box<TransactWriteItem>, Intent), String> {
     let address = parts.address(&table);
     let written = || match &parts.operation {
         Operation::Put(item) => item.keys().map(String::as_str).collect(),

@@ -13,13 +13,13 @@ const NOTHING_TO_DO: &str = "it has neither a change nor a condition, and the ha
     these, or leave the write out";
 
 impl Parts {
-    /// Returns the action, or the mistake that prevents it.
-    pub(super) fn into_action(self, table: &str) -> Result<TransactWriteItem, String> {
+    /// Returns the action, or the mistake that prevents it. An action has about 1 KB, which every caller would copy without the box.
+    pub(super) fn into_action(self, table: &str) -> Result<Box<TransactWriteItem>, String> {
         let mut expression = UpdateExpression::default();
         let mut conditions: Vec<_> =
             self.conditions.into_iter().map(|(name, condition)| text(&mut expression, &name, condition)).collect();
-        let (action, key) = (TransactWriteItem::builder(), Some(self.key));
-        let action = match self.operation {
+        let (mut action, key) = (Box::new(TransactWriteItem::builder().build()), Some(self.key));
+        match self.operation {
             Operation::Update(edits) if !edits.is_empty() => {
                 for (name, edit) in edits {
                     expression = match edit {
@@ -41,7 +41,7 @@ impl Parts {
                     ));
                 }
                 update.condition_expression = all(&conditions)?;
-                Ok(action.update(update))
+                action.update = Some(update);
             }
             Operation::Update(_) if conditions.is_empty() => {
                 return Err(NOTHING_TO_DO.to_owned());
@@ -57,22 +57,19 @@ impl Parts {
                             .set_expression_attribute_names(names)
                             .set_expression_attribute_values(values)
                             .build()
+                            .map_err(|error| error.to_string())?
                     };
                 }
                 match operation {
-                    Operation::Put(item) => {
-                        conditional!(Put::builder().set_item(Some(item))).map(|put| action.put(put))
-                    }
-                    Operation::Delete => {
-                        conditional!(Delete::builder().set_key(key)).map(|delete| action.delete(delete))
-                    }
+                    Operation::Put(item) => action.put = Some(conditional!(Put::builder().set_item(Some(item)))),
+                    Operation::Delete => action.delete = Some(conditional!(Delete::builder().set_key(key))),
                     Operation::Update(_) => {
-                        conditional!(ConditionCheck::builder().set_key(key)).map(|check| action.condition_check(check))
+                        action.condition_check = Some(conditional!(ConditionCheck::builder().set_key(key)));
                     }
                 }
             }
-        };
-        action.map(|action| action.build()).map_err(|error| error.to_string())
+        }
+        Ok(action)
     }
 }
 

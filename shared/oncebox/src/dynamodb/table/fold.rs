@@ -170,7 +170,7 @@ impl Fold {
             (NetChange::Whole, Some(Some(item))) => Operation::Put(Item::clone(item)),
             (NetChange::Whole, _) => Operation::Delete,
         };
-        let mut action = Parts { key: self.key.clone(), operation, conditions }.into_action(&self.table.name).ok()?;
+        let mut action = *Parts { key: self.key.clone(), operation, conditions }.into_action(&self.table.name).ok()?;
         guard.add_to(&mut action).then_some(action)
     }
 

@@ -197,7 +197,7 @@ impl Intent {
             return Review::Final;
         }
         self.ask_for_item(&mut new);
-        *action = new;
+        *action = *new;
         Review::Resend
     }
 }
@@ -212,7 +212,7 @@ impl Typed {
     }
 
     /// Returns the action without its guard, and the write if the commit can still need it.
-    pub(super) fn into_action(self) -> Result<(TransactWriteItem, Option<Self>), String> {
+    pub(super) fn into_action(self) -> Result<(Box<TransactWriteItem>, Option<Self>), String> {
         if self.can_fold() || self.adds() || self.orders_decimal() {
             Ok((self.action()?, Some(self)))
         } else {
@@ -221,7 +221,7 @@ impl Typed {
     }
 
     /// Returns the action without its guard, or the mistake that prevents it.
-    fn action(&self) -> Result<TransactWriteItem, String> {
+    fn action(&self) -> Result<Box<TransactWriteItem>, String> {
         let mut parts = self.parts.clone();
         let is_probe = matches!(self.probe, Probe::Next(_));
         let mut assumed = Guard { exists: is_probe.then_some(false), ..Guard::new(&self.table.partition_key) };
