@@ -146,3 +146,20 @@ async fn a_sale_whose_article_a_copy_has_taken_gets_the_next_one() {
     assert_eq!(shop.deliver(&shop.kept[2], 1).await, "applied");
     assert_eq!((shop.redo().await, shop.n("stock")), (vec![], 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_event_is_not_redone_if_the_operators_writes_also_cure_its_handler() {
+    for is_in_backup in [false, true] {
+        let mut shop = shop();
+        if is_in_backup {
+            shop.set("credit", 0);
+        }
+        let backup = shop.backup().await;
+        shop.set("credit", 100);
+        send(&mut shop, "used", "order", ("sell", "credit", "credit", 30)).await;
+        shop.restore(&backup).await;
+        assert_eq!(shop.redo().await, waiting([("used", is_in_backup.then_some(Wait::Differs))]));
+        shop.set("credit", 70);
+        assert_eq!((shop.decide("used", done()).await, shop.n("credit")), (vec![], 70));
+    }
+}

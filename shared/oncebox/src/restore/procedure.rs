@@ -89,14 +89,14 @@ impl Restore {
         decide: impl Fn(&Lost) -> Option<Decision>,
     ) -> Result<Vec<Lost>, C::Error> {
         self.sort(&decide);
-        // No other try ends the wait at an edge, so that decision applies in the event's place.
-        let of_edge = |event: &Lost| {
-            let decision = (event.answer.wait == Some(Wait::Edge)).then(|| decide(event)).flatten();
-            let decision = decision.filter(|decision| decision.is_done || decision.is_lost);
+        // No other try ends the wait at an edge. And a try of an event that the operator has finished would write twice.
+        let at_once = |event: &Lost| {
+            let is_at_edge = event.answer.wait == Some(Wait::Edge);
+            let decision = decide(event).filter(|decision| decision.is_done || (decision.is_lost && is_at_edge));
             decision.map(|decision| Decision { accepts: false, ..decision })
         };
         // Other decisions come last, because they must not override a wait that another try would end.
-        while self.pass(consumers, &of_edge).await? || self.pass(consumers, &decide).await? {}
+        while self.pass(consumers, &at_once).await? || self.pass(consumers, &decide).await? {}
         Ok(self.events)
     }
 

@@ -195,10 +195,8 @@ pub(crate) async fn run(
             Some(Wait::Edge) => decision.is_done || decision.is_lost,
             // An event without a row can also be one that still waits in the queue.
             Some(_) if !decision.is_done && event.answer.has_row && !event.answer.is_overtaken => true,
-            _ => {
-                selected.event.is_some()
-                    && (event.answer.error.is_some() || (decision.is_done && event.behind.is_some()))
-            }
+            // The operator's correction can also have ended the handler's error.
+            _ => selected.event.is_some() && (event.answer.error.is_some() || decision.is_done),
         };
         decision.clone().filter(|decision| matches(selected, event) && is_meant(decision))
     };
