@@ -2,15 +2,18 @@
 
 use std::time::Duration;
 
+use futures::future::Either;
 use oncebox::consumer::HandlerError;
 use oncebox::dynamodb::Table;
-use oncebox::effect::{Effects, Reads};
+use oncebox::effect::{Change, Effects, Insert, Reads, Upsert};
 use oncebox::event::Message;
 use oncebox::operations::StoredEvent;
 use oncebox::outbox::{Outbox, Transaction};
 use oncebox::restore::{LostWrite, Wait};
+use oncebox_testing::{item, number, text};
 use oncebox_tests::Paid;
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::json;
 
 use super::shop::{Shop, TIMEOUT, wait};
 use super::{done, lost, waiting};
@@ -18,9 +21,14 @@ use super::{done, lost, waiting};
 /// A verb, the item that it reads, the item that it writes, and a number.
 type Step = (String, String, String, i64);
 
+#[derive(Deserialize)]
+struct Row {
+    n: i64,
+}
+
 async fn run_step(event: Message<Step>, reads: Reads) -> Result<Effects, HandlerError> {
     let ((verb, from, to, n), data) = (&*event, Table::new("data", ["id"]));
-    let row: Option<Value> = match verb.as_str() {
+    let row: Option<Row> = match verb.as_str() {
         "set" => return Ok(Effects::new().apply(data.item(to).set("n", n))),
         "add" => return Ok(Effects::new().apply(data.item(to).add("n", n))),
         "list" => reads.all(data.list(from)).await?.pop(),
@@ -28,18 +36,37 @@ async fn run_step(event: Message<Step>, reads: Reads) -> Result<Effects, Handler
     };
     let Some(row) = row else { return Err(HandlerError::transient("the item is missing")) };
     if verb == "sell" {
-        return Ok(if row["n"] == 0 { Effects::new() } else { Effects::new().apply(data.item(to).subtract("n", n)) });
+        return Ok(if row.n == 0 { Effects::new() } else { Effects::new().apply(data.item(to).subtract("n", n)) });
     }
-    let effects = Effects::new().apply(data.item(to).add("n", row["n"].as_i64().unwrap()));
-    Ok(if verb == "emit" { effects.emit(Paid { account: row["n"].to_string() }) } else { effects })
+    let effects = Effects::new().apply(data.item(to).add("n", row.n));
+    Ok(if verb == "emit" { effects.emit(Paid { account: row.n.to_string() }) } else { effects })
+}
+
+async fn change(event: Message<Step>) -> Result<Change, HandlerError> {
+    let (verb, _, to, n) = &*event;
+    let change = Change::once("data", item([("id", text(to))]));
+    Ok(if verb == "Change::set" { change.set("n", number(*n)) } else { change.add("n", number(*n)) })
+}
+
+async fn project(event: Message<Step>) -> Result<Either<Insert, Upsert>, HandlerError> {
+    let (verb, _, to, n) = &*event;
+    let version = event.now().as_second().unsigned_abs();
+    Ok(match verb.as_str() {
+        "Projection::insert" => Either::Left(Insert::once("data", ["id"], item([("id", text(to)), ("n", number(*n))]))),
+        _ => Either::Right(Upsert::if_newer("data", item([("id", text(to))]), version).set("n", number(*n))),
+    })
 }
 
 fn shop() -> Shop {
-    Shop { configure: |builder| builder.on_type("Step", run_step), ..Shop::new() }
+    let mut shop = Shop::new();
+    shop.configure =
+        |builder| builder.on_type("Step", run_step).on_type("ChangeStep", change).on_type("ProjectionStep", project);
+    shop
 }
 
 async fn send(shop: &mut Shop, id: &str, aggregate: &str, step: (&str, &str, &str, i64)) {
-    let body = json!({"specversion": "1.0", "id": id, "source": "/test", "type": "Step", "aggregatetype": "Account",
+    let kind = format!("{}Step", step.0.split_once("::").unwrap_or_default().0);
+    let body = json!({"specversion": "1.0", "id": id, "source": "/test", "type": kind, "aggregatetype": "Account",
         "subject": aggregate, "data": step});
     assert_eq!(shop.send_body(body.to_string()).await, "applied");
     wait(Duration::from_mins(1)).await;
@@ -98,13 +125,15 @@ async fn the_neighbour_that_a_failed_event_lacks_also_passes_those_behind_it() {
 #[tokio::test(start_paused = true)]
 async fn any_history_comes_back_with_a_decision_only_for_its_edge() {
     const ITEMS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+    const VERBS: [&str; 9] =
+        ["set", "add", "add", "copy", "emit", "list", "Change::set", "Change::add", "Projection::upsert"];
     for seed in 0..100 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut shop = Shop { is_fifo: random.bool(), ..shop() };
         ITEMS.iter().for_each(|id| shop.set(id, 1));
         let backup = shop.backup_now();
         for number in 0..8 {
-            let verb = random.choice(["set", "add", "add", "copy", "emit", "list"]).unwrap();
+            let verb = random.choice(VERBS).unwrap();
             let step = (verb, random.choice(ITEMS).unwrap(), random.choice(ITEMS).unwrap(), random.i64(2..100));
             send(&mut shop, &format!("e{number}"), &random.u8(..5).to_string(), step).await;
         }
@@ -161,5 +190,26 @@ async fn an_event_is_not_redone_if_the_operators_writes_also_cure_its_handler() 
         assert_eq!(shop.redo().await, waiting([("used", is_in_backup.then_some(Wait::Differs))]));
         shop.set("credit", 70);
         assert_eq!((shop.decide("used", done()).await, shop.n("credit")), (vec![], 70));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_kind_of_write_passes_another_if_their_order_matters() {
+    const VERBS: [&str; 5] = ["set", "add", "Change::set", "Change::add", "Projection::upsert"];
+    for first in VERBS.into_iter().chain(["Projection::insert"]) {
+        for second in VERBS {
+            let mut shop = shop();
+            if first != "Projection::insert" {
+                shop.set("stock", 1);
+            }
+            let backup = shop.backup_now();
+            send(&mut shop, "edge", "one", (first, "", "stock", 10)).await;
+            send(&mut shop, "later", "two", (second, "", "stock", 99)).await;
+            let expected = shop.n("stock");
+            shop.restore(&backup).await;
+            let both_add = first.ends_with("add") && second.ends_with("add");
+            assert_eq!(shop.redo().await.len(), if both_add { 1 } else { 2 }, "{first} {second}");
+            assert_eq!((shop.decide("edge", lost()).await, shop.n("stock")), (vec![], expected), "{first} {second}");
+        }
     }
 }

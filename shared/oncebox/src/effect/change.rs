@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::OnConditionFailed;
 use super::applied_ids::{AppliedIds, MeasuredItems, PREFIX, Room};
-use super::conditional::{ConditionalEffect, Existing, Writer};
+use super::conditional::{ConditionalEffect, Existing, WriteKind, Writer};
 use super::due::Due;
 use super::item_update::ItemUpdate;
 use super::outgoing::Outgoing;
@@ -145,10 +145,6 @@ pub(crate) struct ChangeOnce {
 }
 
 impl ChangeOnce {
-    pub(crate) fn only_adds(&self) -> bool {
-        self.change.item.only_adds()
-    }
-
     /// Returns a change that only remembers the event.
     pub(crate) fn without_effects(self) -> Self {
         let ItemUpdate { table, key, .. } = self.change.item;
@@ -222,6 +218,10 @@ impl ConditionalEffect for ChangeOnce {
 
     fn address(&self) -> (&str, Item) {
         self.change.item.address()
+    }
+
+    fn kind(&self) -> WriteKind {
+        if self.change.item.only_adds() { WriteKind::Addition } else { WriteKind::Assignment }
     }
 
     fn explain(&self, existing: Option<&Item>, _: Writer<'_>) -> Existing {

@@ -24,6 +24,19 @@ pub(crate) trait ConditionalEffect: Debug + Send + Sync + 'static {
 
     /// Explains a false condition by the existing item.
     fn explain(&self, existing: Option<&Item>, writer: Writer<'_>) -> Existing;
+
+    fn kind(&self) -> WriteKind {
+        WriteKind::DecidedByItem
+    }
+}
+
+/// How the result of a write depends on its order with other writes of its item.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WriteKind {
+    Addition,
+    Assignment,
+    /// The item's existence or version decides between two such writes, in any order. With any other write, the order matters.
+    DecidedByItem,
 }
 
 /// What an existing item means for the event whose condition was false.

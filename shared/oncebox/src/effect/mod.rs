@@ -81,7 +81,7 @@ pub(crate) use change::ChangeOnce;
 #[cfg(all(test, feature = "consumer"))]
 pub(crate) use conditional::samples;
 #[cfg(feature = "consumer")]
-pub(crate) use conditional::{ConditionalEffect, Existing, Gap, Writer};
+pub(crate) use conditional::{ConditionalEffect, Existing, Gap, WriteKind, Writer};
 #[cfg(feature = "consumer")]
 pub use effects::{Effects, OnConditionFailed};
 #[cfg(feature = "consumer")]

@@ -21,8 +21,7 @@ use crate::inbox::{InboxKey, TransactionFailure};
 impl Committer {
     /// Commits an insert or an upsert.
     pub(crate) async fn write(&self, effect: &dyn ConditionalEffect, delivery: &Delivery<'_>) -> Attempt {
-        // A version decides between two upserts, in any order.
-        self.note_item(effect, true, delivery);
+        self.note_item(effect, delivery);
         self.write_or_remember(effect, Some(Outgoing::default()), delivery).await
     }
 
@@ -59,7 +58,7 @@ impl Committer {
             event.id = Some(derived_id(&self.consumer, delivery.event, format_args!("timer {position}")));
         }
         let mut change = self.remember(change, delivery);
-        self.note_item(&change, change.only_adds(), delivery);
+        self.note_item(&change, delivery);
         let mut attempt = self.write_item(&change, Some(outgoing), delivery).await;
         // Otherwise, a copy of a stale event could be applied when the condition is true again.
         if matches!(attempt, Attempt::Done(Verdict::Stale)) {
@@ -87,8 +86,7 @@ impl Committer {
         if let Err(problem) = effect.write(self.writer(delivery)) {
             return Verdict::Permanent(problem);
         }
-        // Only the commit says whether its order matters.
-        self.note_item(effect, true, delivery);
+        self.note_item(effect, delivery);
         let (table, key) = effect.address();
         match self.database.get(table, key).await {
             Err(error) => Verdict::failed(&error),

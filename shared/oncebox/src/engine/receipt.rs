@@ -5,7 +5,7 @@ use aws_sdk_dynamodb::types::TransactWriteItem;
 use super::{Committer, Delivery, MAX_INVOCATION, Verdict};
 use crate::dynamodb::guard::Seen;
 use crate::dynamodb::{Address, Intent, Item, ItemId};
-use crate::effect::{ConditionalEffect, Outgoing};
+use crate::effect::{ConditionalEffect, Outgoing, WriteKind};
 use crate::inbox::{CallReceipt, InboxKey, Receipt, Written, checksum, whole_seconds};
 use crate::sync::lock;
 
@@ -30,7 +30,7 @@ impl Committer {
         if !self.is_restored() {
             return;
         }
-        // A query stands for its whole table, because a new item can change its result.
+        // A query counts as a read of its whole table, because a new item can change its result.
         let queries = seen.queried.iter().map(|table| Written::new(table, None, false));
         let others = seen.sightings.iter().filter(|one| !seen.queried.contains(&one.table));
         let notes = &mut *lock(&delivery.notes.after_restore);
@@ -44,11 +44,14 @@ impl Committer {
     }
 
     /// Notes the item of an effect, like [`note_items`](Self::note_items).
-    pub(super) fn note_item(&self, effect: &dyn ConditionalEffect, commutes: bool, delivery: &Delivery<'_>) {
+    pub(super) fn note_item(&self, effect: &dyn ConditionalEffect, delivery: &Delivery<'_>) {
         if self.is_restored() {
             let (table, key) = effect.address();
-            let written = Written::new(table, Some(&ItemId::new(table, &key)), commutes);
-            lock(&delivery.notes.after_restore).items = vec![written];
+            let (item, notes) = (ItemId::new(table, &key), &mut *lock(&delivery.notes.after_restore));
+            notes.items = vec![Written::new(table, Some(&item), effect.kind() != WriteKind::Assignment)];
+            if effect.kind() == WriteKind::DecidedByItem {
+                notes.reads.push(Written::new(table, Some(&item), false));
+            }
         }
     }
 
