@@ -16,7 +16,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::shop::{Shop, TIMEOUT, wait};
-use super::{done, lost, waiting};
+use super::{accept, done, lost, waiting};
 
 /// A verb, the item that it reads, the item that it writes, and a number.
 type Step = (String, String, String, i64);
@@ -31,6 +31,10 @@ async fn run_step(event: Message<Step>, reads: Reads) -> Result<Effects, Handler
     let row: Option<Row> = match verb.as_str() {
         "set" => return Ok(Effects::new().apply(data.item(to).set("n", n))),
         "add" => return Ok(Effects::new().apply(data.item(to).add("n", n))),
+        "draw" => {
+            let invoice = Paid { account: fastrand::u64(..).to_string() };
+            return Ok(Effects::new().apply(data.item(to).set("invoice", &invoice.account)).emit(invoice));
+        }
         "list" => reads.all(data.list(from)).await?.pop(),
         _ => reads.get_item(&data, from).await?,
     };
@@ -211,5 +215,52 @@ async fn no_kind_of_write_passes_another_if_their_order_matters() {
             assert_eq!(shop.redo().await.len(), if both_add { 1 } else { 2 }, "{first} {second}");
             assert_eq!((shop.decide("edge", lost()).await, shop.n("stock")), (vec![], expected), "{first} {second}");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_event_that_writes_nothing_and_those_behind_it_keep_their_items() {
+    let mut shop = shop();
+    shop.set("price", 10);
+    shop.set("credit", 0);
+    let backup = shop.backup().await;
+    shop.set("credit", 5);
+    send(&mut shop, "used", "pen", ("sell", "credit", "credit", 1)).await;
+    send(&mut shop, "priced", "pen", ("set", "", "price", 99)).await;
+    send(&mut shop, "reserved", "pen", ("add", "", "stock", -1)).await;
+    send(&mut shop, "billed", "order", ("copy", "price", "charge", 0)).await;
+    send(&mut shop, "counted", "shelf", ("set", "", "stock", 50)).await;
+    send(&mut shop, "renewed", "bank", ("set", "", "credit", 20)).await;
+    shop.restore(&backup).await;
+    assert_eq!(shop.redo().await.len(), 6);
+    shop.set("credit", 5);
+    assert_eq!((shop.redo().await, ["charge", "stock", "credit"].map(|id| shop.n(id))), (vec![], [99, 50, 20]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sale_whose_floor_is_false_does_not_take_from_a_later_count() {
+    let mut shop = shop();
+    let backup = shop.backup().await;
+    shop.set("stock", 5);
+    shop.send("Sell", "sold").await;
+    wait(Duration::from_mins(1)).await;
+    send(&mut shop, "counted", "shelf", ("set", "", "stock", 50)).await;
+    shop.restore(&backup).await;
+    assert_eq!(shop.redo().await, waiting([("sold", Some(Wait::Differs)), ("counted", None)]));
+    assert_eq!((shop.decide("sold", done()).await, shop.n("stock")), (vec![], 50));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_neighbour_that_a_waiting_event_does_not_need_passes_none_behind_it() {
+    for is_fifo in [false, true] {
+        let mut shop = Shop { is_fifo, ..shop() };
+        let backup = shop.backup().await;
+        send(&mut shop, "invoiced", "order", ("draw", "", "invoice", 0)).await;
+        send(&mut shop, "reserved", "order", ("add", "", "stock", -1)).await;
+        send(&mut shop, "counted", "shelf", ("set", "", "stock", 50)).await;
+        shop.shift_receipt("reserved", -60);
+        shop.shift_receipt("counted", -120);
+        shop.restore(&backup).await;
+        assert_eq!((shop.decide("invoiced", accept()).await, shop.n("stock")), (vec![], 50));
     }
 }

@@ -97,6 +97,15 @@ impl Written {
         if shown.is_empty() { vec![Self::ANY] } else { shown.to_vec() }
     }
 
+    pub(crate) fn commutes(self) -> bool {
+        self.0 & Self::COMMUTES != 0
+    }
+
+    /// Returns a read of the same item, which counts as a write that does not commute.
+    pub(crate) fn as_read(self) -> Self {
+        Self(self.0 & !Self::COMMUTES)
+    }
+
     /// Returns whether the table has the checksum of this write's table.
     pub(crate) fn may_be_in(self, table: &str) -> bool {
         self.0 & Self::TABLE == checksum(&[table]) & Self::TABLE
@@ -117,7 +126,7 @@ impl Written {
             Some((one, other)) => one == other,
             None => self.0 & Self::TABLE == other.0 & Self::TABLE,
         };
-        self == Self::ANY || other == Self::ANY || (may_be_same_item && self.0 & other.0 & Self::COMMUTES == 0)
+        self == Self::ANY || other == Self::ANY || (may_be_same_item && !(self.commutes() && other.commutes()))
     }
 }
 

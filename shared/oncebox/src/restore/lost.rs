@@ -72,14 +72,15 @@ impl Lost {
         if aggregate.ends_with('#') { key.clone() } else { aggregate.clone() }
     }
 
-    /// Returns whether the result of two events can depend on their order. A handler that has shown no write can have any.
-    pub(super) fn may_interfere(&self, other: &Self) -> bool {
-        let affects = |one: &Answer, other: &Answer| {
-            let is_used =
-                |write: &Written| write.conflicts_with_any(&other.items) || write.conflicts_with_any(&other.reads);
-            one.items.is_empty() || one.items.iter().any(is_used)
-        };
-        affects(&self.answer, &other.answer) || affects(&other.answer, &self.answer)
+    /// Returns whether one of two events writes what the other reads or writes, unless both only add. This event's reads do not
+    /// count against an addition to one of the `needed` items.
+    pub(super) fn shares_item(&self, later: &Self, needed: &[Written]) -> bool {
+        let (earlier, later) = (&self.answer, &later.answer);
+        let is_used =
+            |write: &Written| write.conflicts_with_any(&later.items) || write.conflicts_with_any(&later.reads);
+        let is_needed = |write: &Written| write.commutes() && write.conflicts_with_any(needed);
+        earlier.items.iter().any(is_used)
+            || later.items.iter().any(|write| write.conflicts_with_any(&earlier.reads) && !is_needed(write))
     }
 
     pub(super) fn is_near(&self, other: &Self) -> bool {

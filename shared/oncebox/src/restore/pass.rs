@@ -3,7 +3,8 @@
 //! * It holds back the later events of its aggregate, in every consumer. If it has emitted data, it also holds back the later
 //!   writes of its items, because its redo could not produce that data after them.
 //! * It holds back an event of another aggregate if one of the two writes what the other reads or writes, unless both only add.
-//! * An event whose handler now writes nothing holds back only its own aggregate, because it may need a later event.
+//! * An event whose handler now writes nothing may need a later event. It and those behind it hold back other aggregates only
+//!   by the items that they have shown, and let additions to what it has read pass.
 //! * An event that may still be in its queue holds back another consumer only if their writes conflict.
 //! * Clocks differ, which can swap receipts that are close in time. A neighbour can therefore pass an event that fails or
 //!   differs, which gets another try right after it.
@@ -55,7 +56,14 @@ impl Lost {
     /// Returns whether its handler now writes nothing. A copy from a queue can have taken what it needs, such as the last article,
     /// and a later event can bring that back.
     fn lacks_something(&self) -> bool {
-        self.behind.is_none() && self.answer.wait == Some(Wait::Differs) && self.answer.items.is_empty()
+        let was_tried = self.behind.is_none() && !self.is_left_out;
+        was_tried && self.answer.wait == Some(Wait::Differs) && self.answer.items.is_empty()
+    }
+
+    /// Returns whether the writes of a later event can end its wait.
+    fn may_need(&self, later: &Self) -> bool {
+        let shows_no_cause = self.answer.items.is_empty() && !self.lacks_something();
+        shows_no_cause || later.answer.items.is_empty() || self.shares_item(later, &[])
     }
 
     /// Returns whether only the operator knows if it is lost, or was never applied.
@@ -152,8 +160,10 @@ impl Pass {
                 Some(Answer { error, is_outage, wait, is_overtaken, items, reads, .. }) => {
                     // A handler that fails does not say what it would write.
                     let has_failed = items.is_empty() && wait != Some(Wait::Differs);
-                    let (items, reads) =
-                        if has_failed { (event.answer.items, event.answer.reads) } else { (items, reads) };
+                    let items = if has_failed { event.answer.items.clone() } else { items };
+                    // An item that it no longer writes can be the one whose condition is false.
+                    let dropped = event.answer.items.iter().filter(|old| !items.contains(old)).map(|old| old.as_read());
+                    let reads = Vec::from_iter(BTreeSet::from_iter(dropped.chain(event.answer.reads).chain(reads)));
                     event.answer = Answer { error, is_outage, wait, is_overtaken, items, reads, ..event.answer }
                 }
                 None => event.answer.error = Some("the consumer has not answered for it".to_owned()),
@@ -207,16 +217,29 @@ impl Pass {
         places.flat_map(|places| places.range(..event.place)).filter_map(|place| self.aside.get(place))
     }
 
+    /// Returns the earlier events that are not done, and that may use the items of this one.
+    fn interfering(&self, event: &Lost) -> impl Iterator<Item = &Lost> {
+        let is_crowded = self.aside.len() > MAX_COMPARED;
+        let earlier = self.aside.range(..event.place).filter(|(_, earlier)| earlier.answer.has_row);
+        earlier.filter_map(move |(_, earlier)| {
+            let cause = self.cause_of(earlier);
+            let interferes = if cause.lacks_something() {
+                earlier.shares_item(event, &cause.answer.reads)
+            } else {
+                // A handler that has shown no write can have any.
+                earlier.answer.items.is_empty() || event.answer.items.is_empty() || earlier.shares_item(event, &[])
+            };
+            // A neighbour that the cause may need also passes the events that wait behind the cause.
+            (interferes || is_crowded).then(|| if cause.may_need(event) { cause } else { earlier })
+        })
+    }
+
     /// Notes in the event what holds it back.
     fn find_holder(&self, event: &mut Lost) {
-        let is_crowded = self.aside.len() > MAX_COMPARED;
-        let earlier = self.aside.range(..event.place).map(|(_, earlier)| earlier);
-        let interfering =
-            earlier.filter(|earlier| earlier.answer.has_row && (is_crowded || earlier.may_interfere(event)));
-        // A neighbour of a failed event may be what that event lacks, so it also passes those that wait behind it.
-        let holder = (self.linked(event).chain(interfering.map(|earlier| self.cause_of(earlier))))
-            .filter(|earlier| !self.cause_of(earlier).lacks_something() || earlier.entity() == event.entity())
-            .find(|earlier| self.holds_back(earlier, event));
+        let linked = self.linked(event);
+        let linked =
+            linked.filter(|earlier| !self.cause_of(earlier).lacks_something() || earlier.entity() == event.entity());
+        let holder = linked.chain(self.interfering(event)).find(|earlier| self.holds_back(earlier, event));
         (event.behind, event.cause) = match holder.filter(|_| event.behind_loss.is_none()) {
             Some(Lost { behind: Some(first), cause, .. }) => (Some(first.clone()), *cause),
             Some(holder) => (Some(holder.answer.id.clone()), Some(holder.place)),
