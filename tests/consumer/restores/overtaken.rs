@@ -322,3 +322,13 @@ async fn an_event_in_an_exact_backup_overtakes_no_lost_one() {
     shop.decide("1", done()).await;
     assert_eq!((shop.decide("2", lost()).await, shop.n("last")), (vec![], 2));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_event_is_not_overtaken_by_the_one_before_it_with_the_same_time() {
+    let mut service = Service::new();
+    let backup = service.shop.backup().await;
+    service.pay_and_ship(0).await;
+    service.shop.restore(&backup).await;
+    assert_eq!(service.deliver("payments", &service.kept[0].1).await, "applied");
+    assert_eq!((service.run(None).await, service.status()), (vec![], "shipped".into()));
+}

@@ -54,11 +54,12 @@ impl Restore {
                 if let Some(message) = part.get(answer.position.0).cloned()
                     && self.found.insert((consumer.to_owned(), answer.key.clone()))
                 {
-                    if answer.is_committed {
+                    let event = Lost { place: self.found.len(), ..Lost::new((consumer, is_fifo), answer, message) };
+                    if event.answer.is_committed {
                         // There can be many, and their messages are not needed.
-                        self.committed.push(Lost::new((consumer, is_fifo), answer, Message(Box::default())));
+                        self.committed.push(Lost { message: Message(Box::default()), ..event });
                     } else {
-                        self.events.push(Lost::new((consumer, is_fifo), answer, message));
+                        self.events.push(event);
                     }
                 }
             }
@@ -104,13 +105,14 @@ impl Restore {
     fn sort(&mut self, decide: &dyn Fn(&Lost) -> Option<Decision>) {
         let mut all = std::mem::take(&mut self.events);
         all.append(&mut self.committed);
-        all.sort_by_key(|event| (event.answer.first_at, event.answer.sequence));
+        // Events with the same time have the same order in every command, also if some are redone by now.
+        all.sort_by_key(|event| (event.answer.first_at, event.answer.sequence, event.place));
         follow_sequences(&mut all);
         let mut written: BTreeMap<String, BTreeSet<Written>> = BTreeMap::new();
         for (place, mut event) in all.into_iter().enumerate().rev() {
             if event.answer.is_committed {
                 written.entry(event.entity()).or_default().extend(&event.answer.items);
-                self.committed.push(event);
+                self.committed.push(Lost { place, ..event });
             } else {
                 event.passed_by = vec![written.get(&event.entity()).into_iter().flatten().copied().collect()];
                 // The operator has written its items before this run.
