@@ -12,6 +12,13 @@ pub(crate) fn command(name: &str, event: &str, options: &str) -> String {
     }
 }
 
+/// Returns the commands that start a paused consumer again.
+pub(crate) fn resume(consumer: &str, is_restored: bool, scope: &str) -> Vec<String> {
+    let check = is_restored
+        .then(|| format!("oncebox replay --restore --dry-run{scope}   # resume when no event is left to redo"));
+    check.into_iter().chain([command("resume", consumer, scope)]).collect()
+}
+
 /// Quotes a word for the shell, because an event id can contain anything.
 pub(crate) fn quoted(word: &str) -> String {
     let is_plain = |char: char| char.is_ascii_alphanumeric() || "-_./:@%+=".contains(char);

@@ -57,7 +57,7 @@ pub(crate) async fn run(
             keeps_messages(switched.retention_seconds)
         );
     }
-    if enable && function.setting("RESTORE_SPAN").is_some() {
+    if enable && function.is_restored() {
         question +=
             " It has RESTORE_SPAN, so finish oncebox replay --restore first, or new events overtake the lost ones.";
     }

@@ -291,6 +291,11 @@ impl Function {
         self.queues().all(Mapping::is_disabled)
     }
 
+    /// Returns whether it has the span of a restore.
+    pub(crate) fn is_restored(&self) -> bool {
+        self.setting("RESTORE_SPAN").is_some()
+    }
+
     /// Returns the inbox row of an event, if the function has an inbox and has applied the event.
     pub(crate) async fn applied(&self, aws: &Aws, event_key: &str) -> Result<Option<AppliedEvent>, Failure> {
         let Some(table) = self.setting("INBOX_TABLE") else { return Ok(None) };

@@ -160,7 +160,10 @@ async fn a_restore_brings_back_the_writes_names_what_is_lost_and_repeats_nothing
     assert!(!held["warnings"].to_string().contains("-restored has no backups"), "{held}");
     assert!(!held["warnings"].to_string().contains("0.1.2"), "{held}");
     let of_both = *column(&held["waiting"], "event_id").last().unwrap();
-    assert!(tool.json(&["trace", of_both]).1.to_string().contains("whether it is still lost"));
+    for event in [column(&held["waiting"], "event_id")[0], of_both] {
+        let trace = tool.json(&["trace", event]).1.to_string();
+        assert!(trace.matches("whether it is still lost").count() >= CONSUMERS.len(), "{trace}");
+    }
     let refusal = error(&["replay", "--restore", "--event", of_both, "--done", "--yes"]);
     assert!(refusal.contains("--consumer billing or --consumer inventory"), "{refusal}");
     assert_eq!(read_tables(&stack, restored).await, backup);

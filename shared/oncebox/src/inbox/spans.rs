@@ -105,7 +105,8 @@ impl Spans {
     }
 
     /// Returns the end of the span that may have lost a commit without a row. It was built `at` and sent within `timeout`.
-    pub(crate) fn end_of_loss(&self, at: Timestamp, timeout: Duration) -> Option<Timestamp> {
+    #[must_use]
+    pub fn end_of_loss(&self, at: Timestamp, timeout: Duration) -> Option<Timestamp> {
         let is_in_backup = |span| Side::of(at.as_microsecond(), whole_seconds(timeout), span) == Side::Before;
         self.0.iter().find(|span| at <= span.until && !is_in_backup(span)).map(|span| span.until)
     }

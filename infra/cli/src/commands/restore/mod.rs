@@ -277,7 +277,7 @@ impl<'a> Functions<'a> {
     ) -> Result<Option<String>, Failure> {
         let named = name.map(|name| system.consumer(name)).transpose()?;
         let has_span = match named {
-            Some(named) => named.setting("RESTORE_SPAN").is_some(),
+            Some(named) => named.is_restored(),
             None => !self.all.is_empty() || !producers.all.is_empty(),
         };
         if has_span {

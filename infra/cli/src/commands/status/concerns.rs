@@ -9,7 +9,7 @@ use super::concern::Concern;
 use super::figures::{Consumer, MissingQueue, Outbox, Status};
 use crate::commands::report::Report;
 use crate::deployment::metrics::RATE_MINUTES;
-use crate::shell::{command, quoted};
+use crate::shell::{command, quoted, resume};
 use crate::wording::{self, count};
 
 /// Five conflicts a second, which an item has from about a third of the transactions that it can take.
@@ -106,15 +106,8 @@ fn of_consumer(consumer: &Consumer, scope: &str) -> Vec<Concern> {
     let mut concerns = deleted_queues(name, &consumer.missing_queues);
     if consumer.is_paused {
         let by = consumer.paused_by.as_ref().map(|user| format!(" by {user}")).unwrap_or_default();
-        let mut paused =
-            Concern::problem(name, "paused", format!("{name} was paused{by}"), command("resume", name, scope));
-        if consumer.is_restored {
-            paused.next.insert(
-                0,
-                format!("oncebox replay --restore --dry-run{scope}   # finish the restore before you resume"),
-            );
-        }
-        concerns.push(paused);
+        let paused = Concern::problem(name, "paused", format!("{name} was paused{by}"), String::new());
+        concerns.push(Concern { next: resume(name, consumer.is_restored, scope), ..paused });
     } else if let Some(age) = consumer.oldest_seconds.filter(|age| *age > SLOW_QUEUE_SECONDS && consumer.waiting > 0) {
         let text = format!("{name} has a message that has waited for {}", wording::seconds(age));
         concerns.push(Concern::warning(name, "slow", text, format!("look for crashes and throttling of {name}")));

@@ -178,7 +178,7 @@ async fn consumer(
         retrying,
         log_error,
         paused_by,
-        is_restored: function.setting("RESTORE_SPAN").is_some(),
+        is_restored: function.is_restored(),
         log_group: function.log_group.clone(),
     })
 }

@@ -13,7 +13,7 @@ use crate::deployment::queue::Queue;
 use crate::deployment::subscriptions::Subscriptions;
 use crate::deployment::system::{Function, Mapping, System};
 use crate::failure::Failure;
-use crate::shell::{command, quoted};
+use crate::shell::{quoted, resume};
 use crate::wording::{self, count};
 
 /// How long an event can be on its way to a consumer that works.
@@ -72,7 +72,9 @@ impl Delivery<'_> {
         if let Some(last) = attempts.last().filter(|last| !last.is_quarantined) {
             let detail = format!("{}; it is retried, {} so far", last.error, count(attempts.len(), "attempt"));
             let mut next = vec![format!("fix the cause; {who} retries the event by itself")];
-            next.extend(self.consumer.is_paused().then(|| command("resume", who, &self.system.scope)));
+            if self.consumer.is_paused() {
+                next.extend(resume(who, self.consumer.is_restored(), &self.system.scope));
+            }
             return Some(Step { next, ..Step::new(Some(last.at), who, What::Failed, detail) });
         }
         if let Some(answer) = expected.as_ref().filter(|answer| answer.is_inconclusive()) {
@@ -132,7 +134,7 @@ impl Delivery<'_> {
         let mut step =
             Step::new(None, who, What::NoRecord, format!("{record}; {queues}, its dead-letter queue {dead}"));
         if self.consumer.is_paused() {
-            (step.what, step.next) = (What::Paused, vec![command("resume", who, scope)]);
+            (step.what, step.next) = (What::Paused, resume(who, self.consumer.is_restored(), scope));
         } else if wording::age(self.lead.written_at().unwrap_or_default(), self.aws.database.now()) < USUAL_DELAY {
             step.detail = format!("it may need some seconds more; {}", step.detail);
         } else if waiting + in_progress + dead > 0 {

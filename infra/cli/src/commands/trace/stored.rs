@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use jiff::Timestamp;
 use oncebox::operations::{Advice, CallState, PendingCall, PendingCallError, PendingCalls, Quarantine, Summary};
 use oncebox::quarantine::Reason;
 use oncebox::restore::Spans;
@@ -89,12 +90,11 @@ impl Tables<'_> {
 
     async fn inbox(&self, key: &str, stored: &mut Stored) -> Result<(), Failure> {
         if let Some(applied) = self.function.applied(self.aws, key).await? {
-            let span = self.function.setting("RESTORE_SPAN").and_then(|text| text.parse::<Spans>().ok()?.latest());
-            let is_in_span = span.is_some_and(|(from, until)| {
-                (from.as_millisecond()..=until.as_millisecond()).contains(&applied.applied_at)
-            });
+            let spans = self.function.setting("RESTORE_SPAN").and_then(|text| text.parse::<Spans>().ok());
+            let at = Timestamp::from_millisecond(applied.applied_at).unwrap_or_default();
+            let is_in_span = spans.is_some_and(|spans| spans.end_of_loss(at, self.function.timeout).is_some());
             let detail = if is_in_span {
-                "after the backup; oncebox replay --restore --dry-run shows whether it is still lost"
+                "near the backup or after it; oncebox replay --restore --dry-run shows whether it is still lost"
             } else {
                 ""
             };
