@@ -20,9 +20,11 @@ impl Print for Restored {
         });
         screen.table(["FUNCTION WITH THE SPAN", "BACKUP (UTC)", "TABLE", "CREATED"], rows);
         let events = count(self.events, "lost event");
+        let selected: usize = self.forecasts.iter().map(|one| one.events).sum();
         screen.line(match self.redone {
             _ if self.events == 0 => "No kept event is left to redo.".to_owned(),
             Some(redone) => format!("{redone} of {events} redone, or marked as done."),
+            None if selected < self.events => format!("The restore has {events}, and you have selected {selected}:"),
             None => format!("The restore has {events}:"),
         });
         let rows = self.forecasts.iter().map(|Forecast { consumer, result, events, example }| {

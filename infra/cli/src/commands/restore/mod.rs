@@ -469,12 +469,12 @@ impl Restored {
             tables => format!("Have you restored each of these tables, unless its function only reads it: {tables}?"),
         };
         let losses = if to_accept > 0 { "accept the listed losses and ".to_owned() } else { String::new() };
-        let decided = if options.decision().is_some() {
-            format!(", with{} for those listed", options.flags())
+        let events = if options.decision().is_some() {
+            format!("apply{} to the selected events that wait, and redo the others", options.flags())
         } else {
-            String::new()
+            format!("redo {}", count(self.events, "event"))
         };
-        format!("{tables} Then {losses}redo {}{decided}?", count(self.events, "event"))
+        format!("{tables} Then {losses}{events}?")
     }
 
     /// Counts the events by their results, and lists those that wait.
