@@ -29,6 +29,7 @@ use crate::world::{TIMERS, lock};
 
 pub(super) const CONSUMERS: [&str; 2] = ["payments", "shipping"];
 pub(super) const API: &str = "desk";
+pub(super) const BROKEN: &str = "a setting was lost with the deployment";
 /// The attribute with the drawn number.
 pub(super) const INVOICE: &str = "invoice";
 /// The attributes that the API writes.
@@ -116,7 +117,7 @@ fn handle(desk: &Desk, step: &Message<Step>) -> Result<Effects, HandlerError> {
             effects.apply(write.set("deadline", deadline.to_string())).schedule("close", deadline, closing)
         }
         "Paid" if number.is_multiple_of(2) && desk.is_broken.load(Ordering::Relaxed) => {
-            return Err(HandlerError::transient("a setting was lost with the deployment"));
+            return Err(HandlerError::transient(BROKEN));
         }
         "Paid" if number.is_multiple_of(3) => {
             let invoice = fastrand::u64(..).to_string();

@@ -10,7 +10,7 @@ use oncebox::restore::{Answer, Consumers, Decision, Lost, LostWrite, Request, Re
 use oncebox::time::Deadline;
 use oncebox_testing::{item, text};
 
-use super::handlers::{self, API, CONSUMERS, INVOICE, OF_API, Step};
+use super::handlers::{self, API, BROKEN, CONSUMERS, INVOICE, OF_API, Step};
 use super::{CONSUMER, Desk, Span, TABLE, TIMEOUT};
 use crate::functions;
 use crate::lambda::run;
@@ -68,8 +68,14 @@ pub(super) async fn finish(desk: &Arc<Desk>, old: &BTreeMap<String, Item>) -> Op
                 }
             }
             Ok(waiting) => {
-                decisions.clear();
+                decisions.retain(|_, decision| decision.is_done);
+                if let Some(event) = waiting.first().filter(|event| pay_by_hand(desk, old, event)) {
+                    decisions.insert(event.answer.id.clone(), Decision { is_done: true, ..Decision::default() });
+                }
                 for event in &waiting {
+                    if decisions.contains_key(&event.answer.id) {
+                        continue;
+                    }
                     let decision = decide(desk, old, event, &mut named).await;
                     decisions.extend(decision.map(|decision| (event.answer.id.clone(), decision)));
                 }
@@ -106,6 +112,26 @@ async fn command(
     restore.run(&command, |event| decisions.get(&event.answer.id).cloned()).await
 }
 
+/// Sometimes makes the writes of a payment whose handler is broken. It also repairs the handler, so a redo would succeed.
+fn pay_by_hand(desk: &Desk, old: &BTreeMap<String, Item>, event: &Lost) -> bool {
+    let is_broken = event.answer.error.as_ref().is_some_and(|error| error.contains(BROKEN));
+    let kept = desk.kept().into_iter().find(|(kept, _)| kept.event_id == event.answer.id);
+    let Some((_, step)) = kept.filter(|_| is_broken && fastrand::bool()) else { return false };
+    copy_writes(desk, old, &step, &[INVOICE, "status"]);
+    desk.is_broken.store(false, Ordering::Relaxed);
+    true
+}
+
+/// Copies from the old table the item of a step, its counter in the order, and further attributes of the order.
+fn copy_writes(desk: &Desk, old: &BTreeMap<String, Item>, step: &Step, names: &[&str]) {
+    let tables = &desk.world.tables;
+    let mut order = tables.item(TABLE, [&step.order]).unwrap_or_else(|| item([("id", text(&step.order))]));
+    let is_own = |name: &str| name == step.counter() || names.contains(&name);
+    order.extend(old[&step.order].clone().into_iter().filter(|(name, _)| is_own(name)));
+    tables.put_item(TABLE, order);
+    tables.put_item(TABLE, old[&step.item_id()].clone());
+}
+
 async fn decide(desk: &Desk, old: &BTreeMap<String, Item>, event: &Lost, named: &mut Named) -> Option<Decision> {
     let (_, step): (_, Step) = desk.kept().into_iter().find(|(kept, _)| kept.event_id == event.answer.id)?;
     let tables = &desk.world.tables;
@@ -126,11 +152,7 @@ async fn decide(desk: &Desk, old: &BTreeMap<String, Item>, event: &Lost, named: 
         }
         Some(Wait::Differs) if event.answer.is_overtaken => {
             // Only its consumer's attributes are copied, and the status stays.
-            let mut order = tables.item(TABLE, [&step.order]).unwrap();
-            let own = [step.counter(), if step.name == "Paid" { INVOICE } else { "deadline" }.to_owned()];
-            order.extend(old[&step.order].clone().into_iter().filter(|(name, _)| own.contains(name)));
-            tables.put_item(TABLE, order);
-            tables.put_item(TABLE, old[&step.item_id()].clone());
+            copy_writes(desk, old, &step, &[if step.name == "Paid" { INVOICE } else { "deadline" }]);
             Some(done)
         }
         Some(Wait::Differs) if step.name == "Paid" => {
