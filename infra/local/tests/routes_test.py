@@ -113,6 +113,7 @@ class Routes(unittest.TestCase):
         if not os.environ.get("NO_BUILD"):
             create_project()
             build()
+        self.assertTrue((OWN_BINARIES / "count").exists(), "the project with routes is not built; leave out NO_BUILD")
         lint = f"'{ROOT}/.local/sam/bin/cfn-lint' --append-rules '{ROOT}/infra/check/rules' --include-checks I9120 -- template.yaml"
         run(lint, PROJECT)
         server = self.enterContext(LocalStack() if os.environ.get("STACK") == "localstack" else Emulator(LOCAL))
