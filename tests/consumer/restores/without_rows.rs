@@ -2,12 +2,39 @@
 
 use std::time::Duration;
 
+use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::decode;
-use oncebox::restore::{Spans, Wait};
+use oncebox::effect::{Change, OnConditionFailed};
+use oncebox::event::Message;
+use oncebox::restore::{Answers, Consumers, Request, Spans, Wait};
+use oncebox_testing::{item, number, text};
 use serde_json::json;
 
 use super::shop::{Shop, TIMEOUT, change, dated, event, wait};
-use super::{accept, waiting};
+use super::{accept, done, waiting};
+
+async fn debit(amount: Message<i64>) -> Result<Change, HandlerError> {
+    let change = Change::once("data", item([("id", text("account"))])).add("n", number(-*amount));
+    Ok(change.only_if("n >= :amount", [(":amount", number(*amount))], OnConditionFailed::Permanent("too low".into())))
+}
+
+struct WithoutInbox<'a>(&'a Shop);
+
+impl Consumers for WithoutInbox<'_> {
+    type Error = String;
+
+    async fn ask(&self, name: &str, request: &Request) -> Answers {
+        let (shop, (from, until)) = (self.0, self.0.spans[0]);
+        let builder = Consumer::new(name, shop.database.clone()).without_inbox().quarantine("quarantine");
+        builder
+            .restore_span(from, until)
+            .on_type("Debit", debit)
+            .build()
+            .unwrap()
+            .answer_restore(request, shop.deadline())
+            .await
+    }
+}
 
 /// Returns a copy of one upload, with this id of EventBridge.
 fn upload(id: &str) -> String {
@@ -104,4 +131,26 @@ async fn an_event_that_would_have_left_a_row_is_not_lost_without_one() {
     shop.kept = ["Book", "Charge"].map(|kind| event(kind, kind, json!({}))).into();
     shop.restore(&backup).await;
     assert_eq!((shop.forecast().await, shop.redo().await, shop.sent()), (vec![], vec![], [0; 3]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_event_without_a_row_stays_done() {
+    for has_inbox in [true, false] {
+        let mut shop =
+            Shop { configure: |builder| builder.on_type("Debit", debit).remember_in_items_only(), ..Shop::new() };
+        shop.set("account", 0);
+        let backup = shop.backup().await;
+        shop.set("account", 100);
+        shop.send_body(dated(&event("Debit", "debit", json!(30)), shop.database.now())).await;
+        shop.restore(&backup).await;
+        assert_eq!(shop.redo().await, waiting([("debit", None)]));
+        shop.set("account", 70);
+        if has_inbox {
+            assert_eq!(shop.decide("debit", done()).await, []);
+        } else {
+            assert!(shop.find().await.run(&WithoutInbox(&shop), |_| Some(done())).await.unwrap().is_empty());
+        }
+        assert_eq!((shop.redo().await, shop.deliver(&shop.kept[0], 1).await), (vec![], "duplicate"));
+        assert_eq!((shop.n("account"), shop.memory.items("inbox").len()), (70, has_inbox.into()));
+    }
 }

@@ -343,7 +343,10 @@ impl Processor {
             (RedoStep::ReadRow, _) => Verdict::Applied,
             (RedoStep::Forecast | RedoStep::FindWrites, Some(advance)) => committer.dry_run(&advance, delivery).await,
             (RedoStep::Forecast | RedoStep::FindWrites, None) => self.dry_run_delivery(delivery).await,
-            (RedoStep::Redo(decision), _) if decision.is_done => committer.settle(delivery).await,
+            // Without an inbox, only the handler can find the item that must remember this decision.
+            (RedoStep::Redo(decision), _) if decision.is_done && committer.inbox.is_some() => {
+                committer.settle(delivery).await
+            }
             (RedoStep::Redo(_), _) => self.apply(delivery).await,
         }
     }

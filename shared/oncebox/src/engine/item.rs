@@ -21,6 +21,9 @@ use crate::inbox::{InboxKey, TransactionFailure};
 impl Committer {
     /// Commits an insert or an upsert.
     pub(crate) async fn write(&self, effect: &dyn ConditionalEffect, delivery: &Delivery<'_>) -> Attempt {
+        if delivery.decided().is_done {
+            return Attempt::Done(Verdict::Duplicate);
+        }
         self.note_item(effect, delivery);
         self.write_or_remember(effect, Some(Outgoing::default()), delivery).await
     }
@@ -44,6 +47,9 @@ impl Committer {
 
     /// Commits a change, and the events that it emits in the same transaction.
     pub(crate) async fn change(&self, mut change: Change, delivery: &Delivery<'_>) -> Attempt {
+        if delivery.decided().is_done {
+            return self.write_item(&self.remember(change, delivery).without_effects(), None, delivery).await;
+        }
         let mut outgoing = std::mem::take(&mut change.outgoing);
         if let Err(obstacle) = self.spare_timers(&mut outgoing, delivery) {
             return Attempt::Done(delivery.stop_at(obstacle));

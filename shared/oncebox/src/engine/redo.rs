@@ -131,11 +131,30 @@ impl Committer {
         }
     }
 
-    /// Notes in a lost row that the tables have its writes. Its receipt says when they were made, because a later restore
-    /// compares that with its own backup.
+    /// Notes in a lost row that the tables have its writes. An event without a row gets one if the operator has finished it.
     pub(crate) async fn settle(&self, delivery: &Delivery<'_>) -> Verdict {
-        let key = self.inbox_key(delivery.event, delivery.now);
-        let Some((key, loss)) = key.zip(delivery.loss()) else { return Verdict::Duplicate };
+        let mark = self.restore_spans.mark();
+        let put = match (self.inbox_key(delivery.event, delivery.now), delivery.loss()) {
+            (Some(key), Some(loss)) => key.processed_at(loss.commit.at / 1000).put_with(
+                self.settled_receipt(loss, delivery).as_ref(),
+                mark,
+                true,
+            ),
+            (Some(key), None) if delivery.decided().is_done => key.put_with(None, mark, false),
+            _ => return Verdict::Duplicate,
+        };
+        let put = match put {
+            Ok(put) => put,
+            Err(error) => return Verdict::Permanent(error.to_string()),
+        };
+        match self.database.transact(&[put], delivery.deadline).await {
+            Err(error) if !error.condition_failed(0) => Verdict::failed(&error),
+            _ => Verdict::Duplicate,
+        }
+    }
+
+    /// Returns a receipt that says when the writes were made, because a later restore compares that with its own backup.
+    fn settled_receipt(&self, loss: &Loss, delivery: &Delivery<'_>) -> Option<Receipt> {
         // An operator can have written its items by hand, ahead of earlier events. But an event that is in an exact backup
         // precedes all lost ones, whatever the clocks say.
         let is_in_backup = !loss.is_certain
@@ -151,15 +170,7 @@ impl Committer {
             let within = whole_seconds(delivery.now.duration_since(end).unsigned_abs());
             (receipt.at, receipt.within, receipt.earlier) = (end.as_microsecond(), within, lost_commits(loss));
         }
-        let put = key.processed_at(loss.commit.at / 1000).put_with(receipt.as_ref(), self.restore_spans.mark(), true);
-        let put = match put {
-            Ok(put) => put,
-            Err(error) => return Verdict::Permanent(error.to_string()),
-        };
-        match self.database.transact(&[put], delivery.deadline).await {
-            Err(error) if !error.condition_failed(0) => Verdict::failed(&error),
-            _ => Verdict::Duplicate,
-        }
+        receipt
     }
 
     /// Keeps `oncebox replay --restore` from changing the timers of a `Change` without an inbox row a second time. That could
