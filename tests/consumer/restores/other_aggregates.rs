@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::Either;
 use oncebox::consumer::HandlerError;
 use oncebox::dynamodb::Table;
-use oncebox::effect::{Change, Effects, Insert, Reads, Upsert};
+use oncebox::effect::{Change, Effects, Insert, OnConditionFailed, Reads, Upsert};
 use oncebox::event::Message;
 use oncebox::operations::StoredEvent;
 use oncebox::outbox::{Outbox, Transaction};
@@ -49,7 +49,13 @@ async fn run_step(event: Message<Step>, reads: Reads) -> Result<Effects, Handler
 async fn change(event: Message<Step>) -> Result<Change, HandlerError> {
     let (verb, _, to, n) = &*event;
     let change = Change::once("data", item([("id", text(to))]));
-    Ok(if verb == "Change::set" { change.set("n", number(*n)) } else { change.add("n", number(*n)) })
+    Ok(match verb.as_str() {
+        "Change::set" => change.set("n", number(*n)),
+        "Change::sell" => {
+            change.add("n", number(-n)).only_if("n >= :n", [(":n", number(*n))], OnConditionFailed::Stale)
+        }
+        _ => change.add("n", number(*n)),
+    })
 }
 
 async fn project(event: Message<Step>) -> Result<Either<Insert, Upsert>, HandlerError> {
@@ -71,7 +77,7 @@ fn shop() -> Shop {
 async fn send(shop: &mut Shop, id: &str, aggregate: &str, step: (&str, &str, &str, i64)) {
     let kind = format!("{}Step", step.0.split_once("::").unwrap_or_default().0);
     let body = json!({"specversion": "1.0", "id": id, "source": "/test", "type": kind, "aggregatetype": "Account",
-        "subject": aggregate, "data": step});
+        "subject": aggregate, "time": shop.database.now(), "data": step});
     assert_eq!(shop.send_body(body.to_string()).await, "applied");
     wait(Duration::from_mins(1)).await;
 }
@@ -263,4 +269,34 @@ async fn a_neighbour_that_a_waiting_event_does_not_need_passes_none_behind_it() 
         shop.restore(&backup).await;
         assert_eq!((shop.decide("invoiced", accept()).await, shop.n("stock")), (vec![], 50));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn events_without_rows_keep_their_order_with_other_aggregates() {
+    let mut shop = shop();
+    shop.configure = |builder| builder.on_type("Step", run_step).on_type("ChangeStep", change).remember_in_items_only();
+    shop.set("pens", 0);
+    shop.set("ink", 5);
+    let backup = shop.backup_now();
+    send(&mut shop, "edge", "lorry", ("add", "", "pens", 3)).await;
+    send(&mut shop, "sold", "order", ("Change::sell", "", "pens", 1)).await;
+    send(&mut shop, "spilled", "lorry", ("Change::add", "", "ink", -1)).await;
+    send(&mut shop, "counted", "shelf", ("set", "", "ink", 50)).await;
+    shop.restore(&backup).await;
+    shop.redo().await;
+    assert_eq!((shop.decide("edge", lost()).await, shop.n("pens"), shop.n("ink")), (vec![], 2, 50));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_differs_holds_back_all_later_events() {
+    let mut shop = shop();
+    let backup = shop.backup().await;
+    shop.set("voids", 1);
+    shop.send("Charge", "voided").await;
+    wait(Duration::from_mins(1)).await;
+    send(&mut shop, "counted", "shelf", ("set", "", "charged", 50)).await;
+    shop.restore(&backup).await;
+    assert_eq!(shop.redo().await, waiting([("voided", Some(Wait::Differs)), ("counted", None)]));
+    shop.set("voids", 1);
+    assert_eq!((shop.redo().await, shop.n("charged")), (vec![], 50));
 }

@@ -135,7 +135,10 @@ impl Processor {
                 if let Some(verdict) = problem(Effects { outgoing, ..Effects::new() }) {
                     return verdict;
                 }
-                match committer.dry_run(&committer.remember(change.without_conditions(), delivery), delivery).await {
+                let change = committer.remember(*change, delivery);
+                // Its conditions count as a read of the item.
+                committer.note_item(&change, delivery);
+                match committer.dry_run(&change.without_conditions(), delivery).await {
                     verdict @ (Verdict::Applied | Verdict::Transient(_)) => {
                         wait.map_or(verdict, |wait| delivery.stop_at(wait))
                     }

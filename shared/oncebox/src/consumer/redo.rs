@@ -100,6 +100,9 @@ pub struct Answer {
     /// Whether its redo must emit the same data, which can depend on the order of all writes of its items.
     #[serde(default)]
     pub(crate) has_data: bool,
+    /// Whether it has made a call, whose writes only the response shows.
+    #[serde(default)]
+    pub(crate) has_call: bool,
     /// What it has written or would write, as far as that is known.
     #[serde(default)]
     pub(crate) items: Vec<Written>,
@@ -304,7 +307,8 @@ impl Task {
             wait,
             is_overtaken: obstacle == Some(Obstacle::Overtaken),
             is_committed: notes.committed.is_some(),
-            has_data: self.notes.has_lost_data(),
+            has_data: self.notes.lost_receipt().is_some_and(|receipt| receipt.data.is_some()),
+            has_call: self.notes.lost_receipt().is_some_and(|receipt| receipt.call.is_some()),
             items: notes.committed.as_ref().map_or(&notes.items, |receipt| &receipt.items).clone(),
             reads: notes.reads.clone(),
         }

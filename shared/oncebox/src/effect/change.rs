@@ -121,11 +121,6 @@ impl Change {
         self
     }
 
-    /// Returns the change without the conditions of the handler, which only DynamoDB can evaluate.
-    pub(crate) fn without_conditions(self) -> Self {
-        Self { conditions: Vec::new(), ..self }
-    }
-
     /// Returns the change with what its item needs to recognise the event.
     pub(crate) fn remember(self, ids: AppliedIds, measured: &Arc<MeasuredItems>) -> ChangeOnce {
         let room = measured.room(&self.item, &ids);
@@ -145,6 +140,11 @@ pub(crate) struct ChangeOnce {
 }
 
 impl ChangeOnce {
+    /// Returns the change without the conditions of the handler, which only DynamoDB can evaluate.
+    pub(crate) fn without_conditions(self) -> Self {
+        Self { change: Change { conditions: Vec::new(), ..self.change }, ..self }
+    }
+
     /// Returns a change that only remembers the event.
     pub(crate) fn without_effects(self) -> Self {
         let ItemUpdate { table, key, .. } = self.change.item;
@@ -221,7 +221,11 @@ impl ConditionalEffect for ChangeOnce {
     }
 
     fn kind(&self) -> WriteKind {
-        if self.change.item.only_adds() { WriteKind::Addition } else { WriteKind::Assignment }
+        match self.change.conditions.as_slice() {
+            _ if !self.change.item.only_adds() => WriteKind::Assignment,
+            [] => WriteKind::Addition,
+            _ => WriteKind::DecidedByItem,
+        }
     }
 
     fn explain(&self, existing: Option<&Item>, _: Writer<'_>) -> Existing {

@@ -35,7 +35,7 @@ pub(crate) trait ConditionalEffect: Debug + Send + Sync + 'static {
 pub(crate) enum WriteKind {
     Addition,
     Assignment,
-    /// The item's existence or version decides between two such writes, in any order. With any other write, the order matters.
+    /// A condition, such as that on a version, keeps it from undoing a later write. Its result depends on the item, as after a read.
     DecidedByItem,
 }
 

@@ -44,7 +44,7 @@ impl Committer {
     }
 
     /// Notes the item of an effect, like [`note_items`](Self::note_items).
-    pub(super) fn note_item(&self, effect: &dyn ConditionalEffect, delivery: &Delivery<'_>) {
+    pub(crate) fn note_item(&self, effect: &dyn ConditionalEffect, delivery: &Delivery<'_>) {
         if self.is_restored() {
             let (table, key) = effect.address();
             let (item, notes) = (ItemId::new(table, &key), &mut *lock(&delivery.notes.after_restore));

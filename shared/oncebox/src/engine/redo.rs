@@ -32,9 +32,8 @@ impl ReceiptNotes {
         Some([first, at].map(|at| Timestamp::from_microsecond(at).unwrap_or_default()))
     }
 
-    /// Returns whether the lost commit has emitted data, which its redo must produce again.
-    pub(crate) fn has_lost_data(&self) -> bool {
-        self.loss.get().and_then(|loss| loss.receipt.as_ref()).is_some_and(|receipt| receipt.data.is_some())
+    pub(crate) fn lost_receipt(&self) -> Option<&Receipt> {
+        self.loss.get()?.receipt.as_ref()
     }
 }
 

@@ -57,7 +57,7 @@ impl Lost {
     /// and a later event can bring that back.
     fn lacks_something(&self) -> bool {
         let was_tried = self.behind.is_none() && !self.is_left_out;
-        was_tried && self.answer.wait == Some(Wait::Differs) && self.answer.items.is_empty()
+        was_tried && self.answer.wait == Some(Wait::Differs) && self.answer.items.is_empty() && !self.answer.has_call
     }
 
     /// Returns whether the writes of a later event can end its wait.
@@ -220,11 +220,12 @@ impl Pass {
     /// Returns the earlier events that are not done, and that may use the items of this one.
     fn interfering(&self, event: &Lost) -> impl Iterator<Item = &Lost> {
         let is_crowded = self.aside.len() > MAX_COMPARED;
-        let earlier = self.aside.range(..event.place).filter(|(_, earlier)| earlier.answer.has_row);
-        earlier.filter_map(move |(_, earlier)| {
+        self.aside.range(..event.place).filter_map(move |(_, earlier)| {
             let cause = self.cause_of(earlier);
             let interferes = if cause.lacks_something() {
                 earlier.shares_item(event, &cause.answer.reads)
+            } else if !earlier.answer.has_row {
+                earlier.shares_item(event, &[])
             } else {
                 // A handler that has shown no write can have any.
                 earlier.answer.items.is_empty() || event.answer.items.is_empty() || earlier.shares_item(event, &[])
