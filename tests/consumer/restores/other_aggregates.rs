@@ -300,3 +300,19 @@ async fn a_call_that_differs_holds_back_all_later_events() {
     shop.set("voids", 1);
     assert_eq!((shop.redo().await, shop.n("charged")), (vec![], 50));
 }
+
+#[tokio::test(start_paused = true)]
+async fn swapped_events_at_the_edge_come_back_if_they_are_called_lost_together() {
+    let mut shop = shop();
+    shop.set("stock", 0);
+    let backup = shop.backup_now();
+    send(&mut shop, "delivered", "lorry", ("add", "", "stock", 5)).await;
+    send(&mut shop, "sold", "order", ("sell", "stock", "stock", 1)).await;
+    shop.shift_receipt("sold", -62);
+    shop.restore(&backup).await;
+    assert_eq!(
+        shop.decide("sold", lost()).await,
+        waiting([("sold", Some(Wait::Differs)), ("delivered", Some(Wait::Edge))])
+    );
+    assert_eq!((shop.find().await.run(&shop, |_| Some(lost())).await.unwrap().len(), shop.n("stock")), (0, 4));
+}

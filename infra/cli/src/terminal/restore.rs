@@ -56,8 +56,10 @@ impl Print for Restored {
         screen.table(["COMMITTED (UTC)", "CONSUMER", "EVENT", "ENTITY", "WAITS"], rows);
         let reasons: BTreeSet<String> = waiting.iter().take(MAX_LISTED).filter_map(|event| why(event)).collect();
         screen.list("Why", reasons);
-        if has_question_after_another(&self.waiting) {
-            screen.line("Decide edges first, and then the oldest event whose cause you know. The others may only lack its writes.");
+        if has_question_beside_an_edge(&self.waiting) {
+            screen.line("An event can need the writes of one at the edge. After every --done, give --lost without --event, for all the others together.");
+        } else if has_question_after_another(&self.waiting) {
+            screen.line("First decide the oldest event whose cause you know. The others may only lack its writes.");
         }
         let losses = Vec::from_iter(self.losses.iter().filter(|loss| loss.is_open()));
         print_losses(screen, &losses);
@@ -102,6 +104,12 @@ fn print_losses(screen: &mut Screen, losses: &[&Loss]) {
     screen.list("No redo brings these back", BTreeSet::from_iter(advice).into_iter().map(str::to_owned));
 }
 
+/// Clocks can have swapped the two, and `--lost` holds for one command only.
+fn has_question_beside_an_edge(waiting: &[Waiting]) -> bool {
+    let has = |reason| waiting.iter().any(|event| event.reason == reason);
+    has("edge") && (has("differs") || has("failed"))
+}
+
 /// Returns whether an event differs or fails after another one that needs a decision. The events are in their first order.
 fn has_question_after_another(waiting: &[Waiting]) -> bool {
     let mut later = waiting.iter().filter(|event| event.behind.is_none()).skip(1);
@@ -133,5 +141,7 @@ mod tests {
         assert!(has_question_after_another(&[waiting("edge", None), waiting("differs", None)]));
         assert!(!has_question_after_another(&[waiting("differs", None), waiting("behind", Some("e"))]));
         assert!(!has_question_after_another(&[waiting("differs", None), waiting("edge", None)]));
+        assert!(has_question_beside_an_edge(&[waiting("differs", None), waiting("edge", None)]));
+        assert!(!has_question_beside_an_edge(&[waiting("edge", None), waiting("edge", Some("e"))]));
     }
 }
