@@ -57,7 +57,7 @@ impl Print for Restored {
         let reasons: BTreeSet<String> = waiting.iter().take(MAX_LISTED).filter_map(|event| why(event)).collect();
         screen.list("Why", reasons);
         if has_question_beside_an_edge(&self.waiting) {
-            screen.line("An event can need the writes of one at the edge. After every --done, give --lost without --event, for all the others together.");
+            screen.line("An event can need the writes of one at the edge. First give --done to all edge events whose writes the tables have. Only then give --lost once, without --event.");
         } else if has_question_after_another(&self.waiting) {
             screen.line("First decide the oldest event whose cause you know. The others may only lack its writes.");
         }
