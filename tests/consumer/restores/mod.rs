@@ -1,5 +1,6 @@
 //! A restore redoes writes, and nothing else.
 
+mod neighbours;
 mod order;
 mod other_aggregates;
 mod overtaken;

@@ -66,7 +66,11 @@ async fn tag(order: Message<Value>) -> Result<Effects, HandlerError> {
     }
     let set = |skipped: usize| (skipped.to_string(), Some(names.iter().skip(skipped).cloned().collect()));
     let tagged = || Tagged { id: "n".into(), ranking: ranking.clone(), tags: vec![[0, 5, 30].map(set).into()] };
-    Ok(Effects::new().apply(data().item("tags").add("n", 1)).emit(tagged()).schedule("again", DAY, tagged()))
+    Ok(Effects::new().apply(data().item("tags").set("ranking", format!("{ranking:?}"))).emit(tagged()).schedule(
+        "again",
+        DAY,
+        tagged(),
+    ))
 }
 
 /// Emits what is left.
@@ -92,7 +96,9 @@ fn shop() -> Shop {
 fn downgrade(shop: &Shop) {
     shop.change_rows(|row| {
         let mut receipt: Value = serde_json::from_str(row["oncebox_receipt"].as_s().unwrap()).unwrap();
-        receipt.as_object_mut().unwrap().retain(|name, _| !["now", "of", "data", "items"].contains(&name.as_str()));
+        receipt.as_object_mut().unwrap().retain(|name, _| {
+            ["at", "within", "no_writes", "empty_redo", "sent", "call", "earlier"].contains(&name.as_str())
+        });
         row.insert("oncebox_receipt".to_owned(), text(receipt.to_string()));
     });
 }
@@ -148,7 +154,7 @@ async fn a_handler_that_emits_a_new_id_waits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_order_of_a_set_is_no_difference_but_that_of_a_list_is() {
+async fn the_order_of_a_set_is_no_difference_but_that_of_a_stored_list_is() {
     for (draws, waits) in [("nothing", 0), ("member", 1), ("order", 1)] {
         let mut shop = shop();
         let backup = shop.backup().await;

@@ -63,7 +63,8 @@ pub(crate) fn make_earlier(value: &mut AttributeValue, millis: i64) {
 /// Returns what a later step can learn from a receipt, and the time of its call.
 pub(crate) fn facts(receipt: &str) -> (String, Option<i64>) {
     let receipt: Value = serde_json::from_str(receipt).unwrap();
-    let facts = ["/no_writes", "/sent", "/data", "/call/operation", "/call/code", "/call/key", "/call/place"];
+    let facts =
+        ["/no_writes", "/sent", "/data", "/wrote", "/saw", "/call/operation", "/call/code", "/call/key", "/call/place"];
     let facts = facts.map(|fact| receipt.pointer(fact).map(Value::to_string).unwrap_or_default());
     (facts.join(" "), receipt.pointer("/call/started_at").and_then(Value::as_i64))
 }

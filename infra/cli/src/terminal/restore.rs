@@ -1,11 +1,13 @@
 //! Prints what a restore will redo, or what is left of it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use oncebox::restore::Doubt;
 
 use super::screen::{DRY_RUN, Print, Screen};
 use crate::commands::replay::Forecast;
 use crate::commands::report::Report;
-use crate::commands::restore::{Kind, Loss, Restored, UsedTable, Waiting};
+use crate::commands::restore::{Doubtful, Kind, Loss, Restored, UsedTable, Waiting};
 use crate::shell::command;
 use crate::wording::{self, count};
 
@@ -69,18 +71,22 @@ impl Print for Restored {
             let writes = self.losses.len() - losses.len() - requests;
             screen.line(format!("Accepted losses: {} and {}.", count(writes, "write"), count(requests, "request")));
         }
+        print_doubts(screen, &self.to_compare);
         let gaps = self.tables.gaps.iter().filter(|gap| !gap.is_accepted);
         screen.list("More can be lost; correct this, or add --accept-losses", gaps.map(|gap| gap.cause.clone()));
         screen.list("Correct this", self.tables.problems.iter().cloned());
         screen.list("Warnings", self.tables.warnings.iter().cloned());
-        if self.waiting.len().max(losses.len()) > MAX_LISTED {
+        if self.waiting.len().max(losses.len()).max(self.to_compare.len()) > MAX_LISTED {
             screen.line("With --json, all events are listed.");
         }
         if self.is_dry_run {
             screen.line(DRY_RUN);
         } else if self.redone.is_some() && !self.needs_attention() {
             let apis = (!self.losses.is_empty()).then(|| "start the APIs that you have stopped".to_owned());
-            screen.next(self.paused.iter().map(|consumer| command("resume", consumer, &self.scope)).chain(apis));
+            let compare = (!self.to_compare.is_empty())
+                .then(|| "compare the items of the listed events with the old tables".to_owned());
+            let resume = self.paused.iter().map(|consumer| command("resume", consumer, &self.scope));
+            screen.next(compare.into_iter().chain(resume).chain(apis));
         }
     }
 }
@@ -102,6 +108,51 @@ fn print_losses(screen: &mut Screen, losses: &[&Loss]) {
         Kind::Event => "add the --system of an event in no outbox, or have it sent again and resume its consumer; otherwise add --accept-losses",
     });
     screen.list("No redo brings these back", BTreeSet::from_iter(advice).into_iter().map(str::to_owned));
+}
+
+fn print_doubts(screen: &mut Screen, events: &[Doubtful]) {
+    let rows =
+        of_each_kind(events).into_iter().map(|Doubtful { consumer, event_id, event_type, aggregate, reason }| {
+            [consumer, event_id, event_type, aggregate, describe(*reason).0].map(str::to_owned)
+        });
+    screen.table(["CONSUMER", "REDONE EVENT", "TYPE", "ENTITY", "COMPARE"], rows);
+    let causes = BTreeSet::from_iter(events.iter().map(|event| event.reason)).into_iter().map(|reason| {
+        let (name, cause) = describe(reason);
+        format!("{name} ({}): {cause}", count(events.iter().filter(|event| event.reason == reason).count(), "event"))
+    });
+    screen.list("Their items can differ from the old tables; compare them when no event waits", causes);
+}
+
+/// Selects the events to print. A handler that stores the system's time differs every time, and must not hide the others.
+fn of_each_kind(events: &[Doubtful]) -> Vec<&Doubtful> {
+    let (mut counts, mut ranked) = (BTreeMap::new(), Vec::new());
+    for event in events {
+        let rank: &mut usize = counts.entry((&event.consumer, &event.event_type, event.reason)).or_default();
+        ranked.push((*rank, event));
+        *rank += 1;
+    }
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().take(MAX_LISTED.max(counts.len())).map(|(_, event)| event).collect()
+}
+
+fn describe(doubt: Doubt) -> (&'static str, &'static str) {
+    match doubt {
+        Doubt::OtherWrites => (
+            "other writes",
+            "the handler has stored other values than before, such as a new id, the system's time, or something that it has read",
+        ),
+        Doubt::OtherData => (
+            "other data",
+            "the handler has made the same writes, but would have emitted other data, so an item that it reads can differ",
+        ),
+        Doubt::OtherOrder => {
+            ("other order", "a later event has written the same item first, and this one can have undone that")
+        }
+        _ => (
+            "unknown order",
+            "without an inbox row, its order with other events of its items is a guess; only this command lists it",
+        ),
+    }
 }
 
 /// Clocks can have swapped the two, and `--lost` holds for one command only.
@@ -134,6 +185,17 @@ mod tests {
         let (consumer, event_id, event_type, aggregate, error) = Default::default();
         let behind = behind.map(str::to_owned);
         Waiting { consumer, event_id, event_type, aggregate, committed_at: 0, reason, error, behind }
+    }
+
+    #[test]
+    fn many_events_of_one_type_do_not_hide_another() {
+        let events = ["Stamped"; 100].into_iter().chain(["Billed"]).map(|name| {
+            let (consumer, event_id, aggregate) = Default::default();
+            Doubtful { consumer, event_id, event_type: name.to_owned(), aggregate, reason: Doubt::OtherWrites }
+        });
+        let events = Vec::from_iter(events);
+        let printed = of_each_kind(&events);
+        assert_eq!((printed.len(), printed[1].event_type.as_str()), (MAX_LISTED, "Billed"));
     }
 
     #[test]

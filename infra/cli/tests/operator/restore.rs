@@ -73,6 +73,16 @@ async fn sent(stack: &Stack) -> (BTreeSet<String>, usize, Vec<usize>) {
 }
 
 /// Returns the results of a report, such as `billing: 2 redo`.
+/// Makes it look as if the first commit of an event had stored other values.
+async fn change_first_writes(stack: &Stack, consumer: &str, event: &str) {
+    let is_its_row = |row: &Item| row["pk"].as_s().is_ok_and(|pk| pk.starts_with(consumer) && pk.ends_with(event));
+    let mut row = stack.items("inbox").await.into_iter().find(is_its_row).unwrap();
+    let mut receipt: Value = row["oncebox_receipt"].as_s().unwrap().parse().unwrap();
+    receipt["wrote"] = json!(0);
+    row.insert("oncebox_receipt".to_owned(), text(receipt.to_string()));
+    put(stack, "inbox", row).await;
+}
+
 fn results(report: &Value) -> BTreeSet<String> {
     let line = |one: &Value| format!("{}: {} {}", one["consumer"], one["events"], one["result"]).replace('"', "");
     report["forecasts"].as_array().unwrap().iter().map(line).collect()
@@ -179,9 +189,14 @@ async fn a_restore_brings_back_the_writes_names_what_is_lost_and_repeats_nothing
     assert_eq!((status, &redone["redone"], column(&redone["waiting"], "reason")), (1, &json!(1), reasons));
     let at_edge = column(&redone["waiting"], "event_id")[0];
     assert!(error(&["replay", "--restore", "--event", at_edge, "--yes"]).contains("redoes all lost events"));
+    assert_eq!(redone["to_compare"], json!([]));
+    change_first_writes(&stack, "inventory", of_both).await;
     let finished = tool.run(&["replay", "--restore", "--event", at_edge, "--done", "--yes"]);
     let printed = String::from_utf8_lossy(&finished.stdout);
     assert!(finished.status.success() && printed.contains("oncebox resume billing"), "{printed}");
+    assert!(printed.contains("other writes (1 event)") && printed.contains(of_both), "{printed}");
+    let again = tool.json(&["replay", "--restore", "--dry-run"]).1;
+    assert_eq!(column(&again["to_compare"], "event_id"), [of_both]);
 
     // Copies of all events wait in the queues.
     assert_eq!(tool.json(&["replay", "--yes"]).0, 0);

@@ -14,7 +14,7 @@ use super::record::Record;
 use crate::decode::Events;
 use crate::dynamodb::Coordinator;
 use crate::dynamodb::guard::read_log;
-use crate::effect::{Effects, Reads};
+use crate::effect::{ConditionalEffect, Effects, Reads};
 use crate::engine::{Delivery, InboxLookup, MessageAction, ReceiptNotes, RecordTrace, Verdict, id_reused};
 use crate::event::{Envelope, Malformed};
 use crate::json::FromFields;
@@ -121,23 +121,22 @@ impl Processor {
             }
             Err(verdict) => return verdict,
         };
-        let writes_item = matches!(work, Ok(Work::Write(_) | Work::Change(_)));
-        let problem = |effects| committer.check(effects, writes_item, &delivery.turn.end_run(), delivery).err();
+        let problem = |effects, item: Option<&dyn ConditionalEffect>| {
+            committer.check(effects, item, &delivery.turn.end_run(), delivery).err()
+        };
         match self.accept(work, delivery).await {
-            Ok(Work::Transaction(effects)) => problem(effects).unwrap_or(Verdict::Applied),
-            Ok(Work::Write(SingleWrite(write))) => match problem(Effects::new()) {
+            Ok(Work::Transaction(effects)) => problem(effects, None).unwrap_or(Verdict::Applied),
+            Ok(Work::Write(SingleWrite(write))) => match problem(Effects::new(), Some(write.as_ref())) {
                 Some(verdict) => verdict,
                 None => committer.dry_run(write.as_ref(), delivery).await,
             },
             Ok(Work::Change(mut change)) => {
                 let mut outgoing = std::mem::take(&mut change.outgoing);
                 let wait = committer.spare_timers(&mut outgoing, delivery).err();
-                if let Some(verdict) = problem(Effects { outgoing, ..Effects::new() }) {
+                let change = committer.remember(*change, delivery);
+                if let Some(verdict) = problem(Effects { outgoing, ..Effects::new() }, Some(&change)) {
                     return verdict;
                 }
-                let change = committer.remember(*change, delivery);
-                // Its conditions count as a read of the item.
-                committer.note_item(&change, delivery);
                 match committer.dry_run(&change.without_conditions(), delivery).await {
                     verdict @ (Verdict::Applied | Verdict::Transient(_)) => {
                         wait.map_or(verdict, |wait| delivery.stop_at(wait))
@@ -148,7 +147,7 @@ impl Processor {
             #[cfg(feature = "http")]
             Ok(Work::Call(call)) => self.calls.run(*call, super::calls::Mode::DryRun, committer, delivery).await,
             #[cfg(feature = "http")]
-            Ok(Work::InsteadOfCall(effects)) => problem(effects).unwrap_or(Verdict::Applied),
+            Ok(Work::InsteadOfCall(effects)) => problem(effects, None).unwrap_or(Verdict::Applied),
             Err(verdict) => verdict,
         }
     }

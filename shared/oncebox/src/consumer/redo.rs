@@ -21,10 +21,10 @@ use super::record::Record;
 use crate::dynamodb::Coordinator;
 use crate::dynamodb::guard::read_log;
 use crate::engine::{
-    Decision, Delivery, InboxLookup, MessageAction, Obstacle, ReceiptNotes, RecordTrace, Verdict, Wait,
+    Comparison, Decision, Delivery, InboxLookup, MessageAction, Obstacle, ReceiptNotes, RecordTrace, Verdict, Wait,
 };
 use crate::event::Envelope;
-use crate::inbox::Written;
+use crate::inbox::{Redone, Written};
 use crate::json::Lenient;
 use crate::sync::lock;
 use crate::time::Deadline;
@@ -58,6 +58,8 @@ pub struct Redo {
     /// What later events of its aggregate have written already.
     #[serde(default)]
     pub(crate) passed_by: Vec<Written>,
+    #[serde(default)]
+    pub(crate) comparison: Comparison,
 }
 
 /// The answers for the events that are lost, or for those that the consumer has tried to redo. The error is that of an inbox
@@ -109,6 +111,16 @@ pub struct Answer {
     /// What its handler has read to decide on these writes.
     #[serde(default)]
     pub(crate) reads: Vec<Written>,
+    /// Whether its handler gives a write a condition.
+    #[serde(default)]
+    pub(crate) has_condition: bool,
+    /// When the invocation of its first commit began, if its receipt has a checksum of its reads.
+    pub(crate) began_at: Option<Timestamp>,
+    /// Whether it waits although it makes the same changes, because it reads and emits other values.
+    #[serde(default)]
+    pub(crate) has_other_reads: bool,
+    /// How its redo compares with its first commit.
+    pub(crate) redone: Option<Redone>,
 }
 
 /// What the events of one request share.
@@ -181,7 +193,11 @@ impl RedoRequest<'_> {
         let is_lost = |(answer, verdict): &(Answer, Verdict)| {
             answer.has_row || answer.wait.is_some() || matches!(verdict, Verdict::Applied | Verdict::Transient(_))
         };
-        committed.retain(|answer| answer.is_committed && !answer.items.is_empty());
+        committed.retain(|answer| {
+            answer.is_committed
+                && (!answer.items.is_empty()
+                    || answer.redone.as_ref().is_some_and(|redone| redone.difference.is_some()))
+        });
         Ok(answers.into_iter().filter(is_lost).map(|(answer, _)| answer).chain(committed).collect())
     }
 
@@ -190,8 +206,8 @@ impl RedoRequest<'_> {
         let verdict = self.step(task, RedoStep::Forecast).await;
         let mut answer = task.answer(&verdict);
         if answer.wait == Some(Wait::Edge) {
-            let Answer { items, reads, .. } = task.answer(&self.step(task, RedoStep::FindWrites).await);
-            answer = Answer { items, reads, ..answer };
+            let Answer { items, reads, has_condition, .. } = task.answer(&self.step(task, RedoStep::FindWrites).await);
+            answer = Answer { items, reads, has_condition, ..answer };
         }
         (answer, verdict)
     }
@@ -199,7 +215,7 @@ impl RedoRequest<'_> {
     async fn redo(&self, events: &[Redo]) -> Answers {
         let database = &self.processor.committer.database;
         let mut answers = Vec::new();
-        for (at, Redo { message, position, decision, passed_by }) in events.iter().enumerate() {
+        for (at, Redo { message, position, decision, passed_by, comparison }) in events.iter().enumerate() {
             let new_task = || {
                 let task = self.tasks(at, message).into_iter().find(|task| task.position.1 == *position);
                 task.ok_or("its decoder now finds other events in a message; repeat the command")
@@ -210,6 +226,7 @@ impl RedoRequest<'_> {
                 lock(&task.notes.after_restore).items = items;
             }
             lock(&task.notes.after_restore).passed_by.clone_from(passed_by);
+            lock(&task.notes.after_restore).comparison.clone_from(comparison);
             let verdict = self.step(&task, RedoStep::Redo(decision)).await;
             // A call can need more time than the earlier events have left.
             if verdict == Verdict::NotStarted && at > 0 {
@@ -311,6 +328,13 @@ impl Task {
             has_call: self.notes.lost_receipt().is_some_and(|receipt| receipt.call.is_some()),
             items: notes.committed.as_ref().map_or(&notes.items, |receipt| &receipt.items).clone(),
             reads: notes.reads.clone(),
+            has_condition: notes.has_condition,
+            began_at: self
+                .notes
+                .lost_receipt()
+                .and_then(|receipt| Timestamp::from_nanosecond(receipt.saw.and(receipt.now)?.into()).ok()),
+            has_other_reads: obstacle == Some(Obstacle::OtherReads),
+            redone: notes.committed.as_ref().map_or(&notes.redone, |receipt| &receipt.redone).clone(),
         }
     }
 }
@@ -345,7 +369,10 @@ impl Processor {
         }
         match (step, advance) {
             (RedoStep::ReadRow, _) => Verdict::Applied,
-            (RedoStep::Forecast | RedoStep::FindWrites, Some(advance)) => committer.dry_run(&advance, delivery).await,
+            (RedoStep::Forecast | RedoStep::FindWrites, Some(advance)) => {
+                committer.note_item(&advance, delivery);
+                committer.dry_run(&advance, delivery).await
+            }
             (RedoStep::Forecast | RedoStep::FindWrites, None) => self.dry_run_delivery(delivery).await,
             // Without an inbox, only the handler can find the item that must remember this decision.
             (RedoStep::Redo(decision), _) if decision.is_done && committer.inbox.is_some() => {

@@ -19,6 +19,7 @@
 
 pub(crate) mod attempts;
 pub(crate) mod attributes;
+mod checksum;
 mod client;
 mod error;
 pub(crate) mod guard;
@@ -39,6 +40,7 @@ mod write_headers;
 
 pub(crate) use attempts::FailedWrite;
 pub use attributes::Item;
+pub(crate) use checksum::{Checksum, fnv};
 pub use client::DynamoStore;
 pub use error::{CancelCode, CancelReason, StoreError, WriteError};
 pub(crate) use item_id::{Address, ItemId};

@@ -11,7 +11,7 @@ use super::due::Due;
 use super::item_update::ItemUpdate;
 use super::outgoing::Outgoing;
 use crate::dynamodb::attributes::UpdateExpression;
-use crate::dynamodb::{ConditionalWrite, Item, NotAnItem, Orderings, item_bytes, to_item};
+use crate::dynamodb::{Checksum, ConditionalWrite, Item, NotAnItem, Orderings, item_bytes, to_item};
 use crate::event::{Emit, Event};
 
 /// The size from which a busy item gets no more ids, because inbox rows remember its events.
@@ -214,6 +214,14 @@ impl ChangeOnce {
 impl ConditionalEffect for ChangeOnce {
     fn write(&self, _: Writer<'_>) -> Result<ConditionalWrite, String> {
         self.update().map(ConditionalWrite::Update)
+    }
+
+    fn checksum(&self) -> Checksum {
+        self.change.item.checksum()
+    }
+
+    fn has_condition(&self) -> bool {
+        !self.change.conditions.is_empty()
     }
 
     fn address(&self) -> (&str, Item) {

@@ -3,7 +3,7 @@ use std::fmt::Debug;
 use jiff::Timestamp;
 
 use super::OnConditionFailed;
-use crate::dynamodb::{ConditionalWrite, Item};
+use crate::dynamodb::{Checksum, ConditionalWrite, Item};
 use crate::event::Envelope;
 
 /// The consumer that writes an item, and the event for which it does so.
@@ -24,6 +24,14 @@ pub(crate) trait ConditionalEffect: Debug + Send + Sync + 'static {
 
     /// Explains a false condition by the existing item.
     fn explain(&self, existing: Option<&Item>, writer: Writer<'_>) -> Existing;
+
+    /// Returns a checksum of the key and the handler's values.
+    fn checksum(&self) -> Checksum;
+
+    /// Returns whether the handler has added a condition.
+    fn has_condition(&self) -> bool {
+        false
+    }
 
     fn kind(&self) -> WriteKind {
         WriteKind::DecidedByItem

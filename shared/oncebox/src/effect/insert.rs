@@ -2,7 +2,7 @@ use aws_sdk_dynamodb::types::Put;
 
 use super::conditional::{ConditionalEffect, Existing, Writer};
 use crate::dynamodb::attributes::{Attributes, string};
-use crate::dynamodb::{ConditionalWrite, Item};
+use crate::dynamodb::{Checksum, ConditionalWrite, Item};
 use crate::format1::{self, BodyHash};
 
 /// The key of the event that inserted the item.
@@ -89,6 +89,10 @@ impl ConditionalEffect for Insert {
         }
         let put = put.condition_expression(absent.join(" AND ")).build();
         put.map(ConditionalWrite::Put).map_err(|error| error.to_string())
+    }
+
+    fn checksum(&self) -> Checksum {
+        Checksum::of_attributes(&self.item)
     }
 
     fn address(&self) -> (&str, Item) {

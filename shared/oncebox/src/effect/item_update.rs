@@ -3,7 +3,7 @@ use std::borrow::Cow;
 use aws_sdk_dynamodb::types::AttributeValue;
 
 use crate::dynamodb::attributes::UpdateExpression;
-use crate::dynamodb::{Item, check_attribute_name};
+use crate::dynamodb::{Checksum, Item, check_attribute_name};
 
 /// The key of an item, and the attributes that a handler sets or adds to.
 #[derive(Clone, derive_more::Debug)]
@@ -45,6 +45,11 @@ impl ItemUpdate {
             update.to_mut().set.remove(position);
         }
         update
+    }
+
+    pub(super) fn checksum(&self) -> Checksum {
+        let [set, add] = [&self.set, &self.add].map(|all| all.iter().map(|(name, value)| (name, value)));
+        Checksum::of_attributes(set.chain(&self.key)).then(Checksum::of_attributes(add))
     }
 
     pub(super) fn only_adds(&self) -> bool {

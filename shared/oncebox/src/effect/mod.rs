@@ -95,3 +95,9 @@ pub use upsert::{Upsert, UpsertNext};
 #[allow(deprecated)]
 #[cfg(feature = "consumer")]
 pub use crate::deprecated::effect::*;
+
+/// Returns whether an attribute is a marker of oncebox that depends on the time of its write.
+#[cfg(feature = "consumer")]
+pub(crate) fn is_dated_marker(name: &str) -> bool {
+    name.starts_with(applied_ids::PREFIX) || name == versioned::EVENT_ADVANCED_AT
+}

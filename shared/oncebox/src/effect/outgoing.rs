@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use super::due::Due;
+use crate::dynamodb::Checksum;
 use crate::event::{Emit, Event};
 use crate::telemetry::Mistake;
 
@@ -54,6 +55,14 @@ impl Outgoing {
         let mut contents: Vec<String> = self.events.iter().map(Emit::content_hash).chain(scheduled).collect();
         contents.sort_unstable();
         contents
+    }
+
+    /// Returns a checksum of the same data in which no order counts, if the data has a list.
+    pub(crate) fn unordered_contents(&self) -> Option<Checksum> {
+        let scheduled = self.timers.iter().filter_map(|timer| Some(&timer.scheduled.as_ref()?.1));
+        let events = self.events.iter().chain(scheduled).map(Emit::tokens);
+        let has_list = events.clone().flatten().any(|token| token == "[");
+        has_list.then(|| events.map(|tokens| tokens.map(Checksum::of).sum::<Checksum>()).sum())
     }
 
     pub(crate) fn schedule(&mut self, name: String, due: Due, event: Emit) {

@@ -3,7 +3,7 @@ use serde::Serialize;
 
 use super::conditional::{ConditionalEffect, Existing, Gap, Writer};
 use super::versioned::{Expect, VersionedWrite};
-use crate::dynamodb::{ConditionalWrite, Item, NotAnItem, to_item};
+use crate::dynamodb::{Checksum, ConditionalWrite, Item, NotAnItem, to_item};
 use crate::telemetry::{Mistake, redacted_name};
 
 /// Writes the state of one item if its version is newer.
@@ -136,6 +136,10 @@ impl ConditionalEffect for Upsert {
         self.0.write(writer, Expect::Older)
     }
 
+    fn checksum(&self) -> Checksum {
+        self.0.item.checksum().then(Checksum::of(self.0.version.to_be_bytes()))
+    }
+
     fn address(&self) -> (&str, Item) {
         self.0.item.address()
     }
@@ -164,6 +168,10 @@ impl ConditionalEffect for UpsertNext {
             0 => Err(format!("sequence 0 for table {:?} is invalid: sequences begin at 1", self.0.item.table)),
             _ => self.0.write(writer, Expect::Previous),
         }
+    }
+
+    fn checksum(&self) -> Checksum {
+        self.0.item.checksum().then(Checksum::of(self.0.version.to_be_bytes()))
     }
 
     fn address(&self) -> (&str, Item) {

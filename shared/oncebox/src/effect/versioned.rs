@@ -23,7 +23,7 @@ const EVENT_CONSUMER: &str = "event_consumer";
 /// All consumers that have applied an event in sequence.
 const EVENT_ADVANCED_BY: &str = "event_advanced_by";
 /// Epoch milliseconds of when the next event in sequence was applied last. Waiting events are retried sooner if that is recent.
-const EVENT_ADVANCED_AT: &str = "event_advanced_at";
+pub(super) const EVENT_ADVANCED_AT: &str = "event_advanced_at";
 /// With an event type after it: the last sequence of that type that advanced the item without a handler.
 const EVENT_SKIPPED: &str = "event_skipped_";
 

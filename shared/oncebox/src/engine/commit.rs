@@ -3,10 +3,11 @@
 use aws_sdk_dynamodb::types::TransactWriteItem;
 
 use super::attempt::{Attempt, explain_failure, invalid_action, permanent, stale};
+use super::fingerprint::Fingerprint;
 use super::{Committer, Delivery, Verdict};
 use crate::dynamodb::guard::Seen;
 use crate::dynamodb::{Address, Intent, PendingCommit, WriteError};
-use crate::effect::{Effects, OnConditionFailed};
+use crate::effect::{ConditionalEffect, Effects, OnConditionFailed};
 use crate::inbox::TransactionFailure;
 
 impl Committer {
@@ -44,8 +45,9 @@ impl Committer {
             intent.drops_event = *policy == OnConditionFailed::Stale;
         }
         self.note_items(&writes, &intents, &seen, delivery);
-        let (has_writes, ends_call) = (!writes.is_empty(), end_call.is_some());
-        let built = self.build(Some(&key), has_writes, || Ok(writes), effects.outgoing, end_call, delivery);
+        let (fingerprint, ends_call) =
+            (Fingerprint::of_actions(&writes, &seen, !effects.outgoing.is_empty()), end_call.is_some());
+        let built = self.build(Some(&key), fingerprint, || Ok(writes), effects.outgoing, end_call, delivery);
         let (mut actions, rows) = match built {
             Ok(built) => built,
             Err(verdict) => return Attempt::Done(verdict),
@@ -66,19 +68,25 @@ impl Committer {
         self.transact(commit, rows, delivery, explain).await
     }
 
-    /// Returns why these effects could not be committed, without sending anything. `writes_item` says that they go with the
-    /// write of a single item.
+    /// Returns why these effects could not be committed, without sending anything. `item` is the write of a single item
+    /// that goes with them.
     pub(crate) fn check(
         &self,
         effects: Effects,
-        writes_item: bool,
+        item: Option<&dyn ConditionalEffect>,
         seen: &Seen,
         delivery: &Delivery<'_>,
     ) -> Result<(), Verdict> {
         let (writes, intents) = effects.actions.build(seen).map_err(Verdict::Permanent)?;
         self.note_items(&writes, &intents, seen, delivery);
-        let has_writes = writes_item || !writes.is_empty();
+        let fingerprint = match item {
+            Some(effect) => {
+                self.note_item(effect, delivery);
+                Some(Fingerprint::of_item(effect))
+            }
+            None => Fingerprint::of_actions(&writes, seen, !effects.outgoing.is_empty()),
+        };
         let key = self.inbox_key(delivery.event, delivery.now);
-        self.build(key.as_ref(), has_writes, || Ok(writes), effects.outgoing, None, delivery).map(drop)
+        self.build(key.as_ref(), fingerprint, || Ok(writes), effects.outgoing, None, delivery).map(drop)
     }
 }

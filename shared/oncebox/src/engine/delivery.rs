@@ -9,13 +9,13 @@ use futures::FutureExt;
 use jiff::Timestamp;
 
 use super::trace::RecordTrace;
-use super::wait::{Decision, Obstacle};
+use super::wait::{Comparison, Decision, Obstacle};
 use super::{Attempt, Verdict};
 use crate::dynamodb::guard::read_log;
 use crate::dynamodb::{Database, Turn};
 use crate::effect::Reads;
 use crate::event::Envelope;
-use crate::inbox::{CallReceipt, Loss, Receipt, Written};
+use crate::inbox::{CallReceipt, Loss, Receipt, Redone, Written};
 use crate::outbox::Row;
 use crate::telemetry::Mistake;
 use crate::time::Deadline;
@@ -68,10 +68,17 @@ pub(crate) struct ReceiptNotes {
 pub(crate) struct RedoNotes {
     /// What later events of the aggregate have written to the restored tables already.
     pub(crate) passed_by: Vec<Written>,
+    pub(crate) comparison: Comparison,
     /// What the handler's last run would write.
     pub(crate) items: Vec<Written>,
     /// What that run has read or would check. Each read counts as a write that does not commute.
     pub(crate) reads: Vec<Written>,
+    /// The writes of the items that it has read and does not delete.
+    pub(crate) updates: Vec<Written>,
+    /// Whether the handler has given one of its writes a condition.
+    pub(crate) has_condition: bool,
+    /// How that run compares with the first commit.
+    pub(crate) redone: Option<Redone>,
     /// Why the event waits.
     pub(crate) obstacle: Option<Obstacle>,
     /// The event's receipt, if a deployment with the latest span has committed it.

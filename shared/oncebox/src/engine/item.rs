@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use aws_sdk_dynamodb::types::{ReturnValuesOnConditionCheckFailure, TransactWriteItem};
 
 use super::attempt::{Attempt, explain_failure, permanent, rejected, stale};
+use super::fingerprint::Fingerprint;
 use super::{Committer, Delivery, Verdict};
 use crate::dynamodb::{ConditionalWrite, FailedWrite, Item, PendingCommit, WriteError};
 use crate::effect::{AppliedIds, Change, ChangeOnce, ConditionalEffect, Effects, Existing, Outgoing, Writer};
@@ -92,7 +93,6 @@ impl Committer {
         if let Err(problem) = effect.write(self.writer(delivery)) {
             return Verdict::Permanent(problem);
         }
-        self.note_item(effect, delivery);
         let (table, key) = effect.address();
         match self.database.get(table, key).await {
             Err(error) => Verdict::failed(&error),
@@ -159,9 +159,10 @@ impl Committer {
         outgoing: Option<Outgoing>,
         delivery: &Delivery<'_>,
     ) -> Attempt {
-        let (has_writes, outgoing) = (outgoing.is_some(), outgoing.unwrap_or_default());
+        let fingerprint = outgoing.as_ref().map(|_| Fingerprint::of_item(effect));
+        let outgoing = outgoing.unwrap_or_default();
         let write = || Ok(vec![action(effect.write(self.writer(delivery))?)]);
-        let (actions, rows) = match self.build(key.as_ref(), has_writes, write, outgoing, None, delivery) {
+        let (actions, rows) = match self.build(key.as_ref(), fingerprint, write, outgoing, None, delivery) {
             Ok(built) => built,
             Err(verdict) => return Attempt::Done(verdict),
         };

@@ -2,6 +2,7 @@
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
 
+use super::fingerprint::Fingerprint;
 use super::{Committer, Delivery, MAX_INVOCATION, Verdict};
 use crate::dynamodb::guard::Seen;
 use crate::dynamodb::{Address, Intent, Item, ItemId};
@@ -35,11 +36,23 @@ impl Committer {
         let others = seen.sightings.iter().filter(|one| !seen.queried.contains(&one.table));
         let notes = &mut *lock(&delivery.notes.after_restore);
         notes.reads = queries.chain(others.map(|one| Written::new(&one.table, one.id.as_ref(), false))).collect();
-        notes.items.clear();
+        (notes.items, notes.updates) = (Vec::new(), Vec::new());
+        notes.has_condition = actions
+            .iter()
+            .filter_map(|action| action.update.as_ref())
+            .any(|update| update.condition_expression.is_some());
         for (action, intent) in actions.iter().zip(intents) {
+            let Some(address) = Address::of(action) else { continue };
             let commutes = action.update.as_ref().is_some_and(|update| only_adds(&update.update_expression));
-            let list = if action.condition_check.is_some() { &mut notes.reads } else { &mut notes.items };
-            list.extend(Address::of(action).map(|address| Written::new(address.table, intent.item.as_ref(), commutes)));
+            let write = Written::new(address.table, intent.item.as_ref(), commutes);
+            if action.condition_check.is_some() {
+                notes.reads.push(write);
+                continue;
+            }
+            notes.items.push(write);
+            notes.updates.extend(
+                seen.of(address).next().filter(|_| action.delete.is_none() && intent.item.is_some()).map(|_| write),
+            );
         }
     }
 
@@ -49,6 +62,7 @@ impl Committer {
             let (table, key) = effect.address();
             let (item, notes) = (ItemId::new(table, &key), &mut *lock(&delivery.notes.after_restore));
             notes.items = vec![Written::new(table, Some(&item), effect.kind() != WriteKind::Assignment)];
+            notes.has_condition = effect.has_condition();
             if effect.kind() == WriteKind::DecidedByItem {
                 notes.reads.push(Written::new(table, Some(&item), false));
             }
@@ -60,7 +74,7 @@ impl Committer {
     pub(super) fn inbox_put(
         &self,
         key: &InboxKey,
-        has_writes: bool,
+        fingerprint: Option<Fingerprint>,
         outgoing: &mut Outgoing,
         delivery: &Delivery<'_>,
     ) -> Result<TransactWriteItem, Verdict> {
@@ -71,13 +85,17 @@ impl Committer {
             within: whole_seconds(delivery.deadline.remaining(now)),
             now: delivery.handler_time().as_nanosecond().try_into().ok(),
             of: (!event.aggregate_id.is_empty()).then(|| checksum(&[&event.aggregate_type, "#", &event.aggregate_id])),
-            no_writes: !has_writes,
+            no_writes: fingerprint.is_none(),
+            wrote: fingerprint.map(|run| run.wrote),
+            changed: fingerprint.filter(|run| run.changed != run.wrote).map(|run| run.changed),
+            saw: fingerprint.and_then(|run| run.saw),
             sent: (!outgoing.is_empty()).then(|| Receipt::hash(&outgoing.names())),
             data: (!contents.is_empty()).then(|| Receipt::hash(&contents)),
+            unordered: outgoing.unordered_contents(),
             call: notes.call.get().map(|call| CallReceipt::clone(call)),
             ..Receipt::default()
         };
-        if has_writes && self.is_restored() {
+        if !receipt.no_writes && self.is_restored() {
             receipt.items.clone_from(&lock(&notes.after_restore).items);
         }
         if let Some(loss) = delivery.loss() {

@@ -9,10 +9,10 @@ use std::sync::atomic::Ordering;
 use jiff::Timestamp;
 
 use super::delivery::ReceiptNotes;
-use super::wait::{Decision, Obstacle, Wait};
+use super::wait::{Comparison, Decision, Obstacle, Wait};
 use super::{Committer, Delivery, Verdict, id_reused};
 use crate::effect::Outgoing;
-use crate::inbox::{Loss, LostCommit, Receipt, TransactionFailure, whole_seconds};
+use crate::inbox::{Difference, Loss, LostCommit, Receipt, Redone, TransactionFailure, whole_seconds};
 use crate::sync::lock;
 
 /// The lost commits that a receipt keeps, so that its row stays within one write unit.
@@ -53,29 +53,73 @@ impl Delivery<'_> {
 
     /// Compares the receipt of a redo with that of the lost commit, and adds what the row must keep of that.
     pub(super) fn continue_receipt(&self, receipt: &mut Receipt, loss: &Loss) -> Result<(), Verdict> {
-        // The tool leaves the later writes out if the operator has accepted them too.
-        if lock(&self.notes.after_restore).passed_by.iter().any(|later| later.conflicts_with_any(&receipt.items)) {
-            return Err(self.stop_at(Obstacle::Overtaken));
-        }
-        // If the row does not say that the event has had writes, only its first order shows that it needs none.
-        let may_be_empty = loss.receipt.as_ref().is_none_or(|old| old.empty_redo) && self.decision.is_some();
-        let is_superseded = self.notes.is_superseded.load(Ordering::Relaxed);
-        let obstacle = match &loss.receipt {
-            _ if receipt.no_writes && !may_be_empty && !is_superseded => Some(Obstacle::OtherResult),
-            Some(old) if old.sent != receipt.sent || old.call.is_some() != receipt.call.is_some() => {
-                Some(Obstacle::OtherResult)
-            }
-            // Earlier releases store no hash of the data.
-            Some(old) => (old.data.is_some() && old.data != receipt.data).then_some(Obstacle::OtherData),
-            None => receipt.sent.is_some().then_some(Obstacle::NoReceipt),
-        };
-        if let Some(obstacle) = obstacle.filter(|_| !self.decided().accepts) {
+        if let Some(obstacle) = self.obstacle(receipt, loss.receipt.as_ref()) {
             return Err(self.stop_at(obstacle));
         }
+        let (notes, mut redone) = (&mut *lock(&self.notes.after_restore), Redone::default());
+        if let Some(old) = loss.receipt.as_ref().filter(|old| old.wrote.is_some()) {
+            if old.wrote != receipt.wrote && !self.notes.is_superseded.load(Ordering::Relaxed) {
+                redone.difference = Some(Difference::Writes);
+            } else if old.data != receipt.data && !self.decided().accepts {
+                redone.difference = Some(Difference::Data);
+            }
+            if old.saw == receipt.saw {
+                redone.checked.clone_from(&notes.updates);
+            }
+            // A later restore compares with the first commit too, unless the operator has accepted this one.
+            if !self.decided().accepts {
+                (receipt.wrote, receipt.changed, receipt.saw) = (old.wrote, old.changed, old.saw);
+                (receipt.data, receipt.unordered) = (old.data.clone(), old.unordered);
+            }
+        }
+        (notes.redone, receipt.redone) = (Some(redone.clone()), Some(redone));
         // The event has had writes, and can need them again after a restore to an earlier time.
         (receipt.no_writes, receipt.empty_redo) = (false, receipt.no_writes);
         receipt.earlier = lost_commits(loss);
         Ok(())
+    }
+
+    /// Returns why a redo with this receipt must not be committed.
+    fn obstacle(&self, receipt: &Receipt, old: Option<&Receipt>) -> Option<Obstacle> {
+        let notes = lock(&self.notes.after_restore);
+        // The tool leaves the later writes out if the operator has accepted them too.
+        if notes.passed_by.iter().any(|later| later.conflicts_with_any(&receipt.items)) {
+            return Some(Obstacle::Overtaken);
+        }
+        if let Comparison::Early(passed) = &notes.comparison {
+            let is_same = old.is_some_and(|old| (old.saw, old.wrote) == (receipt.saw, receipt.wrote));
+            if !is_same || !passed.allows(&notes.items, &notes.reads, &notes.updates) {
+                return Some(Obstacle::OtherResult);
+            }
+        }
+        // If the row does not say that the event has had writes, only its first order shows that it needs none.
+        let may_be_empty = old.is_none_or(|old| old.empty_redo) && self.decision.is_some();
+        let is_superseded = self.notes.is_superseded.load(Ordering::Relaxed);
+        match old {
+            _ if self.decided().accepts => None,
+            _ if receipt.no_writes && !may_be_empty && !is_superseded => Some(Obstacle::OtherResult),
+            Some(old) => difference(old, receipt, &notes.comparison),
+            None => receipt.sent.is_some().then_some(Obstacle::NoReceipt),
+        }
+    }
+}
+
+/// Compares what two commits of an event emit, schedule and call.
+fn difference(old: &Receipt, new: &Receipt, comparison: &Comparison) -> Option<Obstacle> {
+    if old.sent != new.sent || old.call.is_some() != new.call.is_some() {
+        return Some(Obstacle::OtherResult);
+    }
+    let has_same_writes = old.wrote.is_some() && old.wrote == new.wrote;
+    let has_same_changes = old.wrote.is_some() && old.changed.or(old.wrote) == new.changed.or(new.wrote);
+    // A list that was made from a set has a new order in every run.
+    let is_reordered = has_same_writes && old.unordered.is_some() && old.unordered == new.unordered;
+    // Earlier releases store no hash of the data.
+    if old.data.is_none() || old.data == new.data || is_reordered {
+        None
+    } else if has_same_changes && old.saw != new.saw {
+        (!matches!(comparison, Comparison::Swapped)).then_some(Obstacle::OtherReads)
+    } else {
+        Some(Obstacle::OtherData)
     }
 }
 
@@ -160,9 +204,14 @@ impl Committer {
             && loss.commit.at / 1000 <= loss.commit.until
             && self.restore_spans.uncertainty().is_zero();
         let can_pass = delivery.decided().is_done && !is_in_backup;
-        let items = if can_pass { lock(&delivery.notes.after_restore).items.clone() } else { Vec::new() };
+        let notes = &mut *lock(&delivery.notes.after_restore);
+        let items = if can_pass { notes.items.clone() } else { Vec::new() };
+        // Only an uncertain commit that the tables have can be ahead of earlier events without the operator's knowledge.
+        notes.redone =
+            (loss.is_certain || !can_pass).then(|| Redone { difference: None, checked: notes.items.clone() });
         let now = loss.first_now.as_nanosecond().try_into().ok();
-        let mut receipt = loss.receipt.clone().map(|receipt| Receipt { now, items, ..receipt });
+        let mut receipt =
+            loss.receipt.clone().map(|receipt| Receipt { now, redone: notes.redone.clone(), items, ..receipt });
         if let Some(receipt) = receipt.as_mut().filter(|_| loss.is_certain && delivery.decided().is_done) {
             // The backup has lacked the writes, so the operator has made them at some time since the span's end.
             let end = Timestamp::from_millisecond(loss.commit.until).unwrap_or_default();

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
 
+use super::fingerprint::Fingerprint;
 use super::{Attempt, Committer, Delivery, Verdict};
 use crate::dynamodb::{NotCommitted, PendingCommit, WriteError, check_size};
 use crate::effect::Outgoing;
@@ -25,17 +26,17 @@ pub(super) struct OutboxRows {
 
 impl Committer {
     /// Returns the actions of a transaction in this order: the inbox row if there is a `key`, the writes, the events and
-    /// timers, and `end_call`. `has_writes` is false if a restore could lose nothing of it.
+    /// timers, and `end_call`. `fingerprint` is `None` if a restore could lose nothing of it.
     pub(super) fn build(
         &self,
         key: Option<&InboxKey>,
-        has_writes: bool,
+        fingerprint: Option<Fingerprint>,
         writes: impl FnOnce() -> Result<Vec<TransactWriteItem>, String>,
         mut outgoing: Outgoing,
         end_call: Option<&TransactWriteItem>,
         delivery: &Delivery<'_>,
     ) -> Result<(Vec<TransactWriteItem>, OutboxRows), Verdict> {
-        let row = key.map(|key| self.inbox_put(key, has_writes, &mut outgoing, delivery)).transpose()?;
+        let row = key.map(|key| self.inbox_put(key, fingerprint, &mut outgoing, delivery)).transpose()?;
         let (rows, puts) = self.outbox_rows(outgoing, delivery)?;
         let writes = writes().map_err(Verdict::Permanent)?;
         // Actions are large, and a chain of iterators would move each several times.

@@ -2,6 +2,21 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Passed;
+
+/// How the command wants a redo to be compared with its receipt.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Comparison {
+    /// It must emit, schedule and call the same.
+    #[default]
+    Usual,
+    /// It is tried ahead of other events, so it must also read and write the same.
+    Early(Passed),
+    /// A neighbour explains why it reads other values, so its data may differ if its changes are the same.
+    Swapped,
+}
+
 /// Why a lost event is not redone without an operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -37,6 +52,8 @@ pub(crate) enum Obstacle {
     Edge,
     OtherResult,
     OtherData,
+    /// Other data after other reads, but the same changes.
+    OtherReads,
     Overtaken,
     NoReceipt,
     NoRow,
@@ -58,6 +75,10 @@ impl Obstacle {
                 "the handler now emits or schedules other data than before the restore, such as a new id or time, and may \
                  store that too; write the item by hand with the data that oncebox trace shows and add --done, or add \
                  --accept, to: oncebox replay --restore --event ID"
+            }
+            Self::OtherReads => {
+                "the handler makes the same changes as before the restore, but now reads and emits other data; correct the \
+                 data that it reads, or add --accept to: oncebox replay --restore --event ID"
             }
             Self::Overtaken => {
                 "a later event of its aggregate has written the same item since the restore, and this one could undo that; \
@@ -82,7 +103,7 @@ impl Obstacle {
     pub(crate) fn wait(self) -> Wait {
         match self {
             Self::Edge => Wait::Edge,
-            Self::OtherResult | Self::OtherData | Self::Overtaken => Wait::Differs,
+            Self::OtherResult | Self::OtherData | Self::OtherReads | Self::Overtaken => Wait::Differs,
             Self::NoReceipt | Self::NoRow => Wait::NoReceipt,
             Self::Response => Wait::Response,
         }

@@ -1,5 +1,6 @@
 use serde_json::value::RawValue;
 
+use super::content::{Canonical, next_token};
 use super::inspect::{self, Unwritable};
 use super::{Cause, Envelope, Event, Extensions};
 
@@ -118,9 +119,14 @@ impl Emit {
 
     /// Returns a hash of type, aggregate and data, which does not depend on the order of the members of an object or a set.
     pub(crate) fn content_hash(&self) -> String {
-        let hash =
-            |data| super::content::Canonical::of(data).hash([self.event_type, self.aggregate_type, &self.aggregate_id]);
+        let hash = |data| Canonical::of(data).hash([self.event_type, self.aggregate_type, &self.aggregate_id]);
         self.sorted_data.as_deref().or(self.data.as_deref().ok()).map(hash).unwrap_or_default()
+    }
+
+    /// Returns the brackets, names and values of the data.
+    pub(crate) fn tokens(&self) -> impl Iterator<Item = &str> + Clone {
+        let first = self.data.as_ref().ok().and_then(|data| next_token(data.get()));
+        std::iter::successors(first, |(_, rest)| next_token(rest)).map(|(token, _)| token)
     }
 
     pub(crate) fn route_name(&self) -> &str {

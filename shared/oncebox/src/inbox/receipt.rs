@@ -4,7 +4,7 @@ use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 use serde::{Deserialize, Serialize};
 
 use crate::dynamodb::attributes::Attributes;
-use crate::dynamodb::{Item, ItemId};
+use crate::dynamodb::{Checksum, Item, ItemId, fnv};
 use crate::event::sha256_hex;
 use crate::inbox_row;
 
@@ -37,6 +37,20 @@ pub(crate) struct Receipt {
     /// A hash of the data of the events that it emitted or scheduled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) data: Option<String>,
+    /// A checksum of that data in which no order counts, if the data has a list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unordered: Option<Checksum>,
+    /// A checksum of the writes of the event's first commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) wrote: Option<Checksum>,
+    /// The same with the changes of the numbers that the handler has read and set, if it emits and that makes a difference.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) changed: Option<Checksum>,
+    /// A checksum of what the handler has read for that commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) saw: Option<Checksum>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) redone: Option<Redone>,
     /// The items that it wrote, if the deployment had a span.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) items: Vec<Written>,
@@ -45,6 +59,24 @@ pub(crate) struct Receipt {
     /// The commits of the event that restores have lost. A backup of a replaced table can still have one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) earlier: Vec<LostCommit>,
+}
+
+/// How a redo compares with the event's first commit.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Redone {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) difference: Option<Difference>,
+    /// The writes that are in their right place, because the handler has found the item as before, or an operator says so.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) checked: Vec<Written>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Difference {
+    Writes,
+    /// Only what it would emit or schedule.
+    Data,
 }
 
 /// The call whose response a transaction has committed.
@@ -106,6 +138,15 @@ impl Written {
         Self(self.0 & !Self::COMMUTES)
     }
 
+    pub(crate) fn as_addition(self) -> Self {
+        Self(self.0 | Self::COMMUTES)
+    }
+
+    /// Returns a write of an unknown item of the same table.
+    pub(crate) fn of_any_item(self) -> Self {
+        Self(self.0 & Self::TABLE)
+    }
+
     /// Returns whether the table has the checksum of this write's table.
     pub(crate) fn may_be_in(self, table: &str) -> bool {
         self.0 & Self::TABLE == checksum(&[table]) & Self::TABLE
@@ -132,9 +173,7 @@ impl Written {
 
 /// Returns FNV-1a of the joined texts. It runs for every event, and two equal checksums only make an event wait.
 pub(crate) fn checksum(texts: &[&str]) -> u32 {
-    const START: u32 = 0x811C_9DC5;
-    const PRIME: u32 = 0x0100_0193;
-    texts.iter().flat_map(|text| text.bytes()).fold(START, |sum, byte| (sum ^ u32::from(byte)).wrapping_mul(PRIME))
+    fnv(texts.iter().flat_map(|text| text.bytes()))
 }
 
 impl Receipt {

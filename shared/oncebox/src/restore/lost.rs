@@ -3,11 +3,16 @@
 use jiff::SignedDuration;
 
 use crate::consumer::redo::{Answer, Message, Redo};
+use crate::engine::{Comparison, Wait};
 use crate::event::order::TIME_ERROR;
 use crate::inbox::Written;
 
 /// Two receipts within this time can be in the wrong order.
 pub(super) const NEAR: SignedDuration = SignedDuration::from_secs(10);
+
+/// With how many others an event is compared, because comparing each pair would take too long. If more events wait, they hold
+/// back all later ones.
+pub(super) const MAX_COMPARED: usize = 1000;
 
 /// The events in one request, and the bytes after which it takes no more. Lambda accepts 6 MB.
 const MAX_REQUEST: (usize, usize) = (100, 1_000_000);
@@ -38,6 +43,12 @@ pub struct Lost {
     pub(super) passed_in_this_run: usize,
     /// How many lists at the end of `passed_by` its next try ignores.
     pub(super) excused: usize,
+    /// How its next try in its place is compared.
+    pub(super) comparison: Comparison,
+    /// The place of the event before which it had its last early try.
+    pub(super) tried_before: Option<usize>,
+    /// How many events were done before it, if this run has redone it.
+    pub(super) turn: Option<usize>,
 }
 
 impl Lost {
@@ -57,6 +68,9 @@ impl Lost {
             passed_by: Vec::new(),
             passed_in_this_run: 0,
             excused: 0,
+            comparison: Comparison::Usual,
+            tried_before: None,
+            turn: None,
         }
     }
 
@@ -81,6 +95,29 @@ impl Lost {
         let is_needed = |write: &Written| write.commutes() && write.conflicts_with_any(needed);
         earlier.items.iter().any(is_used)
             || later.items.iter().any(|write| write.conflicts_with_any(&earlier.reads) && !is_needed(write))
+    }
+
+    /// Returns whether no other event can end its wait.
+    pub(super) fn needs_operator(&self) -> bool {
+        let Answer { wait, is_overtaken, .. } = self.answer;
+        is_overtaken || self.is_left_out || matches!(wait, Some(Wait::Edge | Wait::NoReceipt | Wait::Response))
+    }
+
+    /// Returns the items that it reads, and does not write.
+    pub(super) fn only_reads(&self) -> impl Iterator<Item = Written> {
+        let is_written = |read: &Written| self.answer.items.iter().any(|write| write.as_read() == *read);
+        self.answer.reads.iter().copied().filter(move |read| !is_written(read))
+    }
+
+    /// Returns those writes of a done event that are not known to be in their right place.
+    pub(super) fn unchecked_writes(&self) -> impl Iterator<Item = Written> + Clone {
+        let checked = self.answer.redone.as_ref().map_or(&[][..], |redone| &redone.checked);
+        self.answer.items.iter().copied().filter(|write| !checked.contains(write))
+    }
+
+    /// Returns whether a FIFO queue has delivered one of the two after the other.
+    pub(super) fn shares_queue(&self, other: &Self) -> bool {
+        self.is_fifo && self.consumer == other.consumer && self.entity() == other.entity()
     }
 
     pub(super) fn is_near(&self, other: &Self) -> bool {

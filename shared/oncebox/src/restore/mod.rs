@@ -5,16 +5,21 @@
 //! Only the inbox rows keep the progress, so the procedure can stop anywhere and start again. They also show which events have
 //! written to the restored tables, so an event that one of these has overtaken waits, whatever has made it late.
 //!
-//! `procedure.rs` has the steps, `pass.rs` decides which events wait for which, and `losses.rs` finds what no redo brings back.
+//! `procedure.rs` has the steps, and `pass.rs` walks through the events. `waiting.rs` decides which wait for which, and
+//! `neighbours.rs` corrects their order. `losses.rs` finds what no redo brings back, and `doubts.rs` what a redo has changed.
 
+mod doubts;
 mod losses;
 mod lost;
+mod neighbours;
 mod pass;
 mod procedure;
+mod waiting;
 
 pub use crate::consumer::redo::{Answer, Answers, Request};
 pub use crate::engine::{Decision, Wait};
 pub use crate::inbox::spans::Spans;
+pub use doubts::Doubt;
 pub use losses::LostWrite;
 pub use lost::Lost;
 pub use procedure::{Consumers, Restore};

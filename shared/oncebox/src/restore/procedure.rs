@@ -75,7 +75,7 @@ impl Restore {
     /// Returns the events in their order, each with the one that will hold it back.
     pub fn forecast(&mut self) -> &[Lost] {
         self.sort(&|_| None);
-        self.events = Pass::new(std::mem::take(&mut self.events)).forecast();
+        self.events = Pass::new(std::mem::take(&mut self.events), Vec::new()).forecast();
         &self.events
     }
 
@@ -89,6 +89,18 @@ impl Restore {
         consumers: &C,
         decide: impl Fn(&Lost) -> Option<Decision>,
     ) -> Result<Vec<Lost>, C::Error> {
+        self.redo(consumers, decide).await
+    }
+
+    /// Like [`run`](Self::run), but keeps what [`doubts`](Self::doubts) needs. Call it only once.
+    ///
+    /// # Errors
+    /// Returns the error of a consumer that has not answered.
+    pub async fn redo<C: Consumers>(
+        &mut self,
+        consumers: &C,
+        decide: impl Fn(&Lost) -> Option<Decision>,
+    ) -> Result<Vec<Lost>, C::Error> {
         self.sort(&decide);
         // No other try ends the wait at an edge. And a try of an event that the operator has finished would write twice.
         let at_once = |event: &Lost| {
@@ -98,7 +110,7 @@ impl Restore {
         };
         // Other decisions come last, because they must not override a wait that another try would end.
         while self.pass(consumers, &at_once).await? || self.pass(consumers, &decide).await? {}
-        Ok(self.events)
+        Ok(std::mem::take(&mut self.events))
     }
 
     /// Puts the events into their first order, and tells each what later events of its aggregate have written already.
@@ -133,14 +145,14 @@ impl Restore {
         decide: &dyn Fn(&Lost) -> Option<Decision>,
     ) -> Result<bool, C::Error> {
         let before = self.events.len();
-        let mut pass = Pass::new(std::mem::take(&mut self.events));
+        let mut pass = Pass::new(std::mem::take(&mut self.events), std::mem::take(&mut self.committed));
         while let Some(consumer) = pass.next_consumer() {
             let (events, request) = pass.next_request(&consumer, decide);
-            if !events.is_empty() {
+            if let Some(consumer) = events.first().map(|event| event.consumer.clone()) {
                 pass.note(events, consumers.ask(&consumer, &Request::Redo(request)).await?);
             }
         }
-        self.events = pass.left();
+        (self.events, self.committed) = pass.end();
         Ok(self.events.len() < before)
     }
 }

@@ -12,7 +12,7 @@ use indicatif::ProgressBar;
 use jiff::Timestamp;
 use oncebox::inbox::InboxTable;
 use oncebox::operations::Selection;
-use oncebox::restore::{Answer, Consumers, Decision, Lost, Request, Restore, Spans, Wait};
+use oncebox::restore::{Answer, Consumers, Decision, Doubt, Lost, Request, Restore, Spans, Wait};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -73,6 +73,8 @@ pub(crate) struct Restored {
     /// How many events of each consumer have each result.
     pub(crate) forecasts: Vec<Forecast>,
     pub(crate) waiting: Vec<Waiting>,
+    /// The redone events whose items can differ from the old tables.
+    pub(crate) to_compare: Vec<Doubtful>,
     /// Lost events that neither an outbox nor quarantine has.
     pub(crate) without_message: Vec<Missing>,
     /// The lost writes that no redo brings back, with those events.
@@ -101,6 +103,15 @@ pub(crate) struct Waiting {
     pub(crate) error: Option<String>,
     /// The id of the earlier event that holds it back, or the lost write that does.
     pub(crate) behind: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Doubtful {
+    pub(crate) consumer: String,
+    pub(crate) event_id: String,
+    pub(crate) event_type: String,
+    pub(crate) aggregate: String,
+    pub(crate) reason: Doubt,
 }
 
 #[derive(Debug, Serialize)]
@@ -170,6 +181,7 @@ pub(crate) async fn run(
     report.events = forecast.len();
     report.list(forecast, |event| matches(selected, event));
     if writing.dry_run {
+        report.list_doubts(&restore);
         return Ok(report);
     }
     if options.done && selected.event.is_some() && report.only.is_none() {
@@ -201,11 +213,12 @@ pub(crate) async fn run(
         decision.clone().filter(|decision| matches(selected, event) && is_meant(decision))
     };
     functions.progress.replace(Some(progress::working(report.events)));
-    let left = restore.run(&functions, decide).await;
+    let left = restore.redo(&functions, decide).await;
     functions.progress.take().inspect(ProgressBar::finish_and_clear);
     let left = left.map_err(|failure| Failure::Failed(format!("{failure}; the same command continues the restore")))?;
     report.redone = Some(report.events - left.len());
     report.list(&left, |_| true);
+    report.list_doubts(&restore);
     Ok(report)
 }
 
@@ -475,6 +488,17 @@ impl Restored {
             format!("redo {}", count(self.events, "event"))
         };
         format!("{tables} Then {losses}{events}?")
+    }
+
+    fn list_doubts(&mut self, restore: &Restore) {
+        let doubtful = |(Lost { consumer, answer, .. }, reason): (&Lost, Doubt)| Doubtful {
+            consumer: consumer.clone(),
+            event_id: answer.id.clone(),
+            event_type: answer.event_type.clone(),
+            aggregate: answer.aggregate.clone(),
+            reason,
+        };
+        self.to_compare = restore.doubts().into_iter().map(doubtful).collect();
     }
 
     /// Counts the events by their results, and lists those that wait.

@@ -5,12 +5,12 @@
 //! | API | `Opened`, `Noted` | That the request was made. |
 //! | `payments` | `Opened` | A deadline from the clock, which the event of its timer has too. |
 //! | `payments` | `Paid` | The status. For every third order, also an invoice number that it draws and emits. |
-//! | `shipping` | `Shipped` | The status, and the time. It also takes one from the stock, which all orders share. |
+//! | `shipping` | `Shipped` | The status, the time, and for one order a drawn number. It also takes one from the stock, which all orders share. |
 //! | `shipping` | `Counted` | The stock, after all orders and as another aggregate. |
+//! | both | [`RUSH`] | Additions to one shelf, at nearly the same time. `Took` emits what it has read there, and `Copied` stores it. |
 //!
 //! A handler also counts its event in the order, and in an item of its own, so that a backup can have half of a commit.
 
-use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use std::time::Duration;
 use axum::Router;
 use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::dynamodb::{Database, Table, Write};
-use oncebox::effect::Effects;
+use oncebox::effect::{Effects, Reads};
 use oncebox::event::{Event, Message};
 use oncebox::outbox::{Outbox, Transaction};
 use oncebox::prelude::Commit;
@@ -34,6 +34,11 @@ pub(super) const BROKEN: &str = "a setting was lost with the deployment";
 pub(super) const INVOICE: &str = "invoice";
 /// The attributes that the API writes.
 pub(super) const OF_API: [&str; 2] = ["Opened", "Noted"];
+
+/// The steps that clocks can swap.
+pub(super) const RUSH: [&str; 3] = ["Filled", "Took", "Copied"];
+/// The attribute with a value that a handler has drawn or read, and does not emit.
+pub(super) const UNTOLD: &str = "untold";
 
 /// What has happened to an order.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -61,8 +66,8 @@ impl Step {
 
     pub(super) fn consumer(&self) -> Option<&'static str> {
         match self.name.as_str() {
-            "Opened" | "Paid" => Some(CONSUMERS[0]),
-            "Shipped" | "Counted" => Some(CONSUMERS[1]),
+            "Opened" | "Paid" | "Filled" => Some(CONSUMERS[0]),
+            "Shipped" | "Counted" | "Took" | "Copied" => Some(CONSUMERS[1]),
             _ => None,
         }
     }
@@ -96,7 +101,7 @@ pub(super) fn consumer(desk: &Arc<Desk>, database: &Database, name: &str) -> Con
         .inbox("inbox")
         .quarantine("quarantine")
         .outbox(outbox(database.clone(), name))
-        .on_type(Step::TYPE, move |step: Message<Step>| ready(handle(&desk, &step)));
+        .on_type(Step::TYPE, move |step: Message<Step>, reads: Reads| handle(Arc::clone(&desk), step, reads));
     match span {
         Some(span) => builder.inexact_restore_span(span.from, span.uncertainty, span.until),
         None => builder,
@@ -105,11 +110,17 @@ pub(super) fn consumer(desk: &Arc<Desk>, database: &Database, name: &str) -> Con
     .unwrap()
 }
 
-fn handle(desk: &Desk, step: &Message<Step>) -> Result<Effects, HandlerError> {
+async fn on_shelf(reads: &Reads) -> Result<i64, HandlerError> {
+    let shelf: Option<serde_json::Value> = reads.get_item(&Table::new(TABLE, ["id"]), "shelf").await?;
+    Ok(shelf.and_then(|shelf| shelf["n"].as_i64()).unwrap_or_default())
+}
+
+async fn handle(desk: Arc<Desk>, step: Message<Step>, reads: Reads) -> Result<Effects, HandlerError> {
     let number: u64 = step.order[1..].parse().unwrap();
     let effects = Effects::new().apply(Table::new(TABLE, ["id"]).item(step.item_id()).add("n", 1));
-    let write = order(step).add(&step.counter(), 1);
-    let stock = Table::new(TABLE, ["id"]).item("stock");
+    let write = order(&step).add(&step.counter(), 1);
+    let write = if step.item_id() == "o5/Shipped" { write.set(UNTOLD, fastrand::u64(..)) } else { write };
+    let [stock, shelf] = ["stock", "shelf"].map(|id| Table::new(TABLE, ["id"]).item(id));
     Ok(match step.name.as_str() {
         "Opened" => {
             let deadline = step.now() + Duration::from_hours(24);
@@ -125,6 +136,9 @@ fn handle(desk: &Desk, step: &Message<Step>) -> Result<Effects, HandlerError> {
             effects.apply(write.set("status", "paid").set(INVOICE, invoice)).emit(invoiced)
         }
         "Paid" => effects.apply(write.set("status", "paid")),
+        "Filled" => effects.apply(shelf.add("n", number)),
+        "Took" => effects.apply(shelf.subtract("n", 1)).emit(Step::new(&step.order, "Left", on_shelf(&reads).await?)),
+        "Copied" => effects.apply(write.set(UNTOLD, on_shelf(&reads).await?)),
         "Counted" => effects.apply(stock.set("n", 100)),
         _ => effects
             .apply(write.set("status", "shipped").set("shipped_at", step.now().to_string()))

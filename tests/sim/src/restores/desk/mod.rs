@@ -67,6 +67,7 @@ pub(crate) async fn restore(plan: &Plan) -> Vec<Finding> {
     // No backup has this count, so its redo must follow that of every order.
     sleep(Duration::from_millis(2 * BUSY)).await;
     desk.take(&Step::new("s1", "Counted", "")).await;
+    futures::future::join_all((1..=ORDERS).map(|number| desk.rush(format!("r{number}")))).await;
     sleep(UNTIL_QUIET).await;
     let (expected, sent) = (desk.items(), desk.sent());
 
@@ -108,6 +109,12 @@ impl Desk {
             self.take(&Step::new(&order, name, "")).await;
             pause(if fastrand::bool() { 4_500..7_000 } else { 7_000..60_000 }).await;
         }
+    }
+
+    /// Takes one step within a few seconds, so that its receipt can have the wrong place among others.
+    async fn rush(self: &Arc<Self>, order: String) {
+        pause(0..8_000).await;
+        self.take(&Step::new(&order, fastrand::choice(handlers::RUSH).unwrap(), "")).await;
     }
 
     /// Commits a step, and delivers its event.

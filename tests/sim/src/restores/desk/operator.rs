@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering;
 
 use oncebox::dynamodb::{Item, Store};
 use oncebox::inbox::InboxTable;
-use oncebox::restore::{Answer, Consumers, Decision, Lost, LostWrite, Request, Restore, Spans, Wait};
+use oncebox::restore::{Answer, Consumers, Decision, Doubt, Lost, LostWrite, Request, Restore, Spans, Wait};
 use oncebox::time::Deadline;
 use oncebox_testing::{item, text};
 
-use super::handlers::{self, API, BROKEN, CONSUMERS, INVOICE, OF_API, Step};
+use super::handlers::{self, API, BROKEN, CONSUMERS, INVOICE, OF_API, Step, UNTOLD};
 use super::{CONSUMER, Desk, Span, TABLE, TIMEOUT};
 use crate::functions;
 use crate::lambda::run;
@@ -18,7 +18,7 @@ use crate::producer::API_TIMEOUT;
 use crate::restores::operator::PATIENCE;
 use crate::world::{lock, pause};
 
-/// What the operator has accepted.
+/// What the operator has accepted, or was told to compare.
 #[derive(Default)]
 pub(super) struct Named {
     /// The item and the name of attributes.
@@ -57,7 +57,7 @@ pub(super) async fn finish(desk: &Arc<Desk>, old: &BTreeMap<String, Item>) -> Op
     let (requests, mut writes) = losses(desk).await;
     let give_up_at = world.now().max(world.plan.end() * 1000) + PATIENCE;
     while world.now() < give_up_at {
-        match command(desk, &writes, &decisions).await {
+        match command(desk, &writes, &decisions, &mut named).await {
             Ok(waiting) if waiting.is_empty() && writes.is_empty() => {
                 return Some(Named { requests: requests.into_iter().map(|lost| lost.key).collect(), ..named });
             }
@@ -102,6 +102,7 @@ async fn command(
     desk: &Arc<Desk>,
     losses: &[LostWrite],
     decisions: &BTreeMap<String, Decision>,
+    named: &mut Named,
 ) -> Result<Vec<Lost>, ()> {
     let (command, kept, mut restore) = (Command(desk), desk.kept(), Restore::default());
     for consumer in CONSUMERS {
@@ -109,7 +110,14 @@ async fn command(
         restore.find(&command, (consumer, false), received.map(|(event, _)| event.body.as_str().into())).await?;
     }
     restore.hold_behind(losses);
-    restore.run(&command, |event| decisions.get(&event.answer.id).cloned()).await
+    let waiting = restore.redo(&command, |event| decisions.get(&event.answer.id).cloned()).await?;
+    // The operator reads only the last command's list.
+    for (event, _) in
+        restore.doubts().into_iter().filter(|(_, doubt)| *doubt == Doubt::OtherWrites && waiting.is_empty())
+    {
+        named.attributes.insert((event.answer.aggregate.replace("Order#", ""), UNTOLD.to_owned()));
+    }
+    Ok(waiting)
 }
 
 /// Sometimes makes the writes of a payment whose handler is broken. It also repairs the handler, so a redo would succeed.

@@ -1,0 +1,144 @@
+//! What a run of a handler has read and written, as checksums. A redo compares them with those of the first commit.
+
+use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem, Update};
+use bigdecimal::BigDecimal;
+
+use crate::dynamodb::guard::{Seen, Sighting};
+use crate::dynamodb::{Address, Checksum, Item};
+use crate::effect::{ConditionalEffect, is_dated_marker};
+
+const CLAUSES: [&str; 4] = ["SET", "ADD", "REMOVE", "DELETE"];
+/// DynamoDB refuses a number with a larger exponent, whose subtraction could take very long.
+const MAX_SCALE: u64 = 200;
+
+/// The checksums of a transaction that has writes.
+#[derive(Clone, Copy)]
+pub(crate) struct Fingerprint {
+    pub(super) wrote: Checksum,
+    /// Like `wrote`, but a number that replaces one which the handler has read counts by its change.
+    pub(super) changed: Checksum,
+    /// `None` if the handler has read nothing.
+    pub(super) saw: Option<Checksum>,
+}
+
+impl Fingerprint {
+    /// A handler that returns such an effect has no `Reads`.
+    pub(super) fn of_item(effect: &dyn ConditionalEffect) -> Self {
+        let wrote = effect.checksum();
+        Self { wrote, changed: wrote, saw: None }
+    }
+
+    /// Returns `None` if there is no action. Conditions do not count. Only the redo of a handler that emits needs `changed`.
+    pub(super) fn of_actions(actions: &[TransactWriteItem], seen: &Seen, emits: bool) -> Option<Self> {
+        let is_written = |read: Address<'_>| actions.iter().filter_map(Address::of).any(|write| write.is_same(read));
+        let wrote = actions.iter().filter_map(|action| of_action(action, None)).sum();
+        let before = |action| seen.of(Address::of(action)?).next()?.item.as_deref();
+        let changes = actions.iter().filter_map(|action| of_action(action, before(action)));
+        let changed = if emits && !seen.sightings.is_empty() { changes.sum() } else { wrote };
+        (!actions.is_empty()).then(|| Self { wrote, changed, saw: of_reads(seen, is_written) })
+    }
+}
+
+/// Covers the attributes that the handler could see, and all attributes of an item that it also writes.
+fn of_reads(seen: &Seen, is_written: impl Fn(Address<'_>) -> bool) -> Option<Checksum> {
+    let of_read = |read: &Sighting| {
+        let (key, is_written) = (Checksum::of_attributes(&read.key), read.address().is_some_and(&is_written));
+        let counts = |name: &str| (is_written || read.view.has(name)) && !is_dated_marker(name);
+        let item = read.item.as_ref().map(|item| Checksum::of_attributes(item.iter().filter(|(name, _)| counts(name))));
+        item.map_or(key, |item| key.then(item))
+    };
+    let has_read = !seen.sightings.is_empty() || !seen.queried.is_empty();
+    has_read.then(|| seen.sightings.iter().map(of_read).sum())
+}
+
+/// The table does not count, because a restored one has a new name.
+fn of_action(action: &TransactWriteItem, before: Option<&Item>) -> Option<Checksum> {
+    let change = match action {
+        TransactWriteItem { update: Some(update), .. } => of_update(update, before),
+        TransactWriteItem { put: Some(put), .. } => {
+            let attribute = |(name, value): (&String, _)| Checksum::of(name).then(of_change(name, value, before));
+            return Some(put.item.iter().map(attribute).sum());
+        }
+        TransactWriteItem { delete: Some(_), .. } => Checksum::of("delete"),
+        _ => return None,
+    };
+    Some(change.then(Checksum::of_attributes(Address::of(action)?.attributes)))
+}
+
+/// Neither the placeholders nor the order of the changes count, because a handler can take the changes from a `HashMap`.
+fn of_update(update: &Update, before: Option<&Item>) -> Checksum {
+    let name_of = |word: &str| update.expression_attribute_names().filter(|_| word.starts_with('#'))?.get(word);
+    let value_of = |word: &str| update.expression_attribute_values().filter(|_| word.starts_with(':'))?.get(word);
+    let (mut all, mut clause) = (Checksum::default(), "");
+    for part in update.update_expression.split(',') {
+        // `assigned` is the attribute to which the next word is assigned.
+        let (mut change, mut last_name, mut assigned) = (Checksum::of(clause), "", "");
+        for piece in part.split_inclusive(|letter| !is_in_word(letter)) {
+            let word = piece.trim_end_matches(|letter| !is_in_word(letter));
+            if let Some(keyword) = CLAUSES.into_iter().find(|keyword| word.eq_ignore_ascii_case(keyword)) {
+                (all, change, clause) = (all.and(change), Checksum::of(keyword), keyword);
+            } else if let Some(value) = value_of(word) {
+                change = change.then(of_change(std::mem::take(&mut assigned), value, before));
+            } else if !word.is_empty() {
+                (last_name, assigned) = (name_of(word).map_or(word, String::as_str), "");
+                change = change.then(Checksum::of(last_name));
+            }
+            match piece.as_bytes().last() {
+                Some(b'=') => assigned = last_name,
+                Some(b'-') => change = change.then(Checksum::of("-")),
+                _ => {}
+            }
+        }
+        all = all.and(change);
+    }
+    all
+}
+
+/// Returns the checksum of an attribute's new value, or of the difference if the old and the new one are numbers.
+fn of_change(name: &str, value: &AttributeValue, before: Option<&Item>) -> Checksum {
+    let number = |value: &AttributeValue| {
+        let number: BigDecimal = value.as_n().ok()?.parse().ok()?;
+        (number.fractional_digit_count().unsigned_abs() <= MAX_SCALE).then_some(number)
+    };
+    let old = before.and_then(|item| number(item.get(name)?));
+    let difference = old.and_then(|old| Some(AttributeValue::N((number(value)? - old).to_plain_string())));
+    Checksum::of_value(difference.as_ref().unwrap_or(value))
+}
+
+fn is_in_word(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || matches!(letter, '#' | ':' | '_')
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use super::*;
+    use crate::dynamodb::attributes::{number, strings};
+
+    fn checksum(expression: &str) -> Checksum {
+        let update = Update::builder().table_name("t").set_key(Some(strings([("id", "a")])));
+        let update = update.expression_attribute_values(":1", number(1)).expression_attribute_values(":2", number(2));
+        of_update(&update.expression_attribute_names("#0", "a").update_expression(expression).build().unwrap(), None)
+    }
+
+    #[test]
+    fn only_the_changes_of_an_update_count() {
+        assert_eq!(checksum("SET a = :1, b = :2 ADD c :1"), checksum("ADD c :1 SET b=:2,#0=:1"));
+        let others = [
+            "SET a=:1, b=:2",
+            "SET a=:2, b=:1",
+            "ADD a :1, b :2",
+            "SET a=a+:1",
+            "SET a=a-:1",
+            "SET a=a-:2",
+            "REMOVE a",
+        ];
+        assert_eq!(HashSet::from(others.map(checksum)).len(), others.len());
+    }
+
+    #[test]
+    fn the_stored_checksum_does_not_change() {
+        assert_eq!(serde_json::json!(checksum("SET a = :1 ADD c :2")), 555_135_331_u32);
+    }
+}

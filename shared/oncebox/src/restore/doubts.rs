@@ -1,0 +1,82 @@
+//! Finds the redone events whose items can differ from those before the restore.
+//!
+//! It looks only at what was committed, so it does not depend on the rules by which events wait.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::{Lost, Restore};
+use crate::inbox::{Difference, Written};
+
+/// Why the operator should compare the items of a redone event with the old tables.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Doubt {
+    /// Its redo has written other values than its first commit.
+    OtherWrites,
+    /// Its redo has made the same writes, but would have emitted other data.
+    OtherData,
+    /// A later event has written one of its items first.
+    OtherOrder,
+    /// It has no inbox row, so it can have followed a later event that uses its items.
+    UnknownOrder,
+}
+
+/// The latest places of the events that have written each item, and each table.
+#[derive(Default)]
+struct Writers {
+    of_item: BTreeMap<Written, usize>,
+    of_table: BTreeMap<Written, usize>,
+}
+
+impl Writers {
+    fn add(&mut self, write: Written, place: usize) {
+        for latest in [self.of_item.entry(write), self.of_table.entry(write.of_any_item())] {
+            latest.and_modify(|latest| *latest = place.max(*latest)).or_insert(place);
+        }
+    }
+
+    /// Returns whether an event after this place has a write that conflicts with this one.
+    fn has_later(&self, write: Written, place: usize) -> bool {
+        let places = if write.item().is_some() { &self.of_item } else { &self.of_table };
+        let others = [write.as_read(), write.as_addition(), write.of_any_item()];
+        others.iter().any(|other| other.conflicts_with_any(&[write]) && places.get(other) > Some(&place))
+    }
+}
+
+impl Restore {
+    /// Returns the redone events whose items can differ from the old tables, in their first order. The receipts keep those of
+    /// earlier commands. Call it after [`forecast`](Self::forecast) or [`redo`](Self::redo).
+    #[must_use]
+    pub fn doubts(&self) -> Vec<(&Lost, Doubt)> {
+        let mut events = Vec::from_iter(&self.committed);
+        events.sort_by_key(|event| (event.turn, event.answer.at, event.place));
+        let (mut unchecked, mut all, mut doubts) = (Writers::default(), Writers::default(), Vec::new());
+        for event in &events {
+            event.uses().for_each(|write| all.add(write, event.place));
+        }
+        for event @ Lost { answer, place, .. } in events {
+            let writes = event.unchecked_writes();
+            let doubt = match answer.redone.as_ref().map(|redone| redone.difference) {
+                Some(Some(Difference::Writes)) => Some(Doubt::OtherWrites),
+                Some(_) if writes.clone().any(|write| unchecked.has_later(write, *place)) => Some(Doubt::OtherOrder),
+                Some(Some(Difference::Data)) => Some(Doubt::OtherData),
+                _ if answer.has_row => None,
+                _ => event.uses().any(|item| all.has_later(item, *place)).then_some(Doubt::UnknownOrder),
+            };
+            doubts.extend(doubt.map(|doubt| (event, doubt)));
+            writes.for_each(|write| unchecked.add(write, *place));
+        }
+        doubts.sort_by_key(|(event, _)| event.place);
+        doubts
+    }
+}
+
+impl Lost {
+    /// Returns its writes. One that has a condition does not commute.
+    fn uses(&self) -> impl Iterator<Item = Written> {
+        self.answer.items.iter().map(|write| if self.answer.has_condition { write.as_read() } else { *write })
+    }
+}

@@ -1,0 +1,178 @@
+//! The rules by which an event that is not done holds back later ones.
+//!
+//! * It holds back the later events of its aggregate, in every consumer. If it has emitted data, it also holds back the later
+//!   writes of its items, because its redo could not produce that data after them.
+//! * It holds back an event of another aggregate if one of the two writes what the other reads or writes, unless both only add.
+//! * An event whose handler now writes nothing may need a later event. It and those behind it hold back other aggregates only
+//!   by the items that they have shown, and let additions to what it has read pass.
+//! * An event that may still be in its queue holds back another consumer only if their writes conflict.
+//! * Clocks differ, which can swap receipts that are close in time. A neighbour can therefore pass an event that fails or
+//!   differs, which gets another try right after it.
+//! * Apart from that try, an event does not write an item that a later event of its aggregate has written. It waits.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::lost::MAX_COMPARED;
+use super::{Lost, Wait};
+use crate::engine::Comparison;
+use crate::inbox::Written;
+
+/// What makes the order of two events matter.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Link {
+    Entity(String),
+    Item(Written),
+}
+
+#[derive(Default)]
+pub(super) struct Waiting {
+    /// The events that are not done, by their places.
+    aside: BTreeMap<usize, Lost>,
+    /// The places of the events in `aside` that can hold back those with a link.
+    holders: BTreeMap<Link, BTreeSet<usize>>,
+    /// The first place at which an event waits for the operator. Later events can fail for lack of it, whatever the clocks say.
+    first_question: Option<usize>,
+}
+
+impl Lost {
+    /// Returns what its commit changes.
+    fn changes(&self) -> impl Iterator<Item = Link> {
+        let items = self.answer.items.iter().flat_map(|write| [write.as_read(), write.of_any_item()]);
+        [Link::Entity(self.entity())].into_iter().chain(items.map(Link::Item))
+    }
+
+    /// Returns the changes that can decide whether it fits its receipt.
+    fn links(&self) -> impl Iterator<Item = Link> {
+        let writes = self.answer.items.iter().filter(|write| write.item().is_some());
+        let items = writes.chain(&self.answer.reads).filter(|_| self.answer.has_data);
+        [Link::Entity(self.entity())].into_iter().chain(items.map(|item| Link::Item(item.as_read())))
+    }
+
+    /// Returns whether its handler now writes nothing. A copy from a queue can have taken what it needs, such as the last article,
+    /// and a later event can bring that back.
+    fn lacks_something(&self) -> bool {
+        let was_tried = self.behind.is_none() && !self.is_left_out;
+        was_tried && self.answer.wait == Some(Wait::Differs) && self.answer.items.is_empty() && !self.answer.has_call
+    }
+
+    /// Returns whether the writes of a later event can end its wait.
+    fn may_need(&self, later: &Self) -> bool {
+        let shows_no_cause = self.answer.items.is_empty() && !self.lacks_something();
+        shows_no_cause || later.answer.items.is_empty() || self.shares_item(later, &[])
+    }
+
+    /// Returns whether only the operator knows if it is lost, or was never applied.
+    fn may_be_queued(&self) -> bool {
+        !self.answer.has_row && self.answer.wait == Some(Wait::NoReceipt)
+    }
+}
+
+impl Waiting {
+    /// Returns the events in their order.
+    pub(super) fn into_events(self) -> Vec<Lost> {
+        self.aside.into_values().collect()
+    }
+
+    /// Returns whether this event would pass one that gets another try after it.
+    pub(super) fn is_passed_by(&self, event: &Lost) -> bool {
+        self.linked(event).next().is_some()
+    }
+
+    /// Returns whether an earlier event waits that has the aggregate of this one, or may use its items.
+    pub(super) fn concerns(&self, event: &Lost) -> bool {
+        self.linked(event).chain(self.interfering(event)).next().is_some()
+    }
+
+    /// Removes the events that `done` has passed and that another try can finish, the latest first.
+    pub(super) fn take_passed(&mut self, done: &Lost) -> Vec<Lost> {
+        let mut taken = Vec::new();
+        let places: BTreeSet<usize> = self.linked(done).map(|passed| passed.place).collect();
+        for place in places.into_iter().rev() {
+            let Some(passed) = self.aside.get_mut(&place) else { continue };
+            let is_same_entity = passed.entity() == done.entity();
+            if is_same_entity {
+                passed.passed_by.push(done.answer.items.clone());
+                passed.passed_in_this_run += 1;
+            }
+            if passed.behind.is_some() || passed.needs_operator() {
+                continue;
+            }
+            // Only the first order makes a result fit its receipt again. A failure can also end by chance.
+            let differs = passed.answer.wait == Some(Wait::Differs);
+            passed.excused = if differs { passed.passed_in_this_run } else { is_same_entity.into() };
+            let Some(passed) = self.aside.remove(&place) else { continue };
+            for link in passed.links() {
+                self.holders.entry(link).or_default().remove(&place);
+            }
+            taken.push(passed);
+        }
+        taken
+    }
+
+    pub(super) fn add(&mut self, event: Lost) {
+        if event.needs_operator() || event.behind_loss.is_some() {
+            self.first_question = self.first_question.into_iter().chain([event.place]).min();
+        }
+        for link in event.links() {
+            self.holders.entry(link).or_default().insert(event.place);
+        }
+        self.aside.insert(event.place, Lost { excused: 0, comparison: Comparison::Usual, ..event });
+    }
+
+    /// Returns the earlier events that are not done, and whose order with this one matters.
+    fn linked(&self, event: &Lost) -> impl Iterator<Item = &Lost> {
+        let places = event.changes().filter_map(|link| self.holders.get(&link));
+        places.flat_map(|places| places.range(..event.place)).filter_map(|place| self.aside.get(place))
+    }
+
+    /// Returns the earlier events that are not done, and that may use the items of this one.
+    fn interfering(&self, event: &Lost) -> impl Iterator<Item = &Lost> {
+        let is_crowded = self.aside.len() > MAX_COMPARED;
+        self.aside.range(..event.place).filter_map(move |(_, earlier)| {
+            let cause = self.cause_of(earlier);
+            let interferes = if cause.lacks_something() {
+                earlier.shares_item(event, &cause.answer.reads)
+            } else if !earlier.answer.has_row {
+                earlier.shares_item(event, &[])
+            } else {
+                // A handler that has shown no write can have any.
+                earlier.answer.items.is_empty() || event.answer.items.is_empty() || earlier.shares_item(event, &[])
+            };
+            // A neighbour that the cause may need also passes the events that wait behind the cause.
+            (interferes || is_crowded).then(|| if cause.may_need(event) { cause } else { earlier })
+        })
+    }
+
+    /// Notes in the event what holds it back.
+    pub(super) fn find_holder(&self, event: &mut Lost) {
+        let linked = self.linked(event);
+        let linked =
+            linked.filter(|earlier| !self.cause_of(earlier).lacks_something() || earlier.entity() == event.entity());
+        let holder = linked.chain(self.interfering(event)).find(|earlier| self.holds_back(earlier, event));
+        (event.behind, event.cause) = match holder.filter(|_| event.behind_loss.is_none()) {
+            Some(Lost { behind: Some(first), cause, .. }) => (Some(first.clone()), *cause),
+            Some(holder) => (Some(holder.answer.id.clone()), Some(holder.place)),
+            None => (event.behind_loss.clone(), None),
+        };
+    }
+
+    /// Returns the event behind which this one waits, or else this one.
+    fn cause_of<'a>(&'a self, event: &'a Lost) -> &'a Lost {
+        event.cause.and_then(|place| self.aside.get(&place)).unwrap_or(event)
+    }
+
+    /// Without an inbox row, the place of the earlier event is only a guess, so a later one may be what it lacks.
+    fn holds_back(&self, earlier: &Lost, later: &Lost) -> bool {
+        if !earlier.answer.has_row && earlier.consumer != later.consumer {
+            let is_queued = |first: &Lost| first.consumer == earlier.consumer && first.may_be_queued();
+            if earlier.may_be_queued() || self.linked(earlier).any(is_queued) {
+                return earlier.answer.items.iter().any(|written| written.conflicts_with_any(&later.answer.items));
+            }
+        }
+        let has_other_cause =
+            earlier.answer.is_outage || self.first_question.is_some_and(|first| first < earlier.place);
+        let is_in_order =
+            earlier.answer.has_row && (earlier.shares_queue(later) || has_other_cause || !earlier.is_near(later));
+        is_in_order || earlier.behind.is_some() || earlier.needs_operator()
+    }
+}

@@ -1,0 +1,249 @@
+//! Events that used one item at nearly the same time, and redos that the command names.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use oncebox::consumer::HandlerError;
+use oncebox::dynamodb::Table;
+use oncebox::effect::{Change, Effects, Insert, OnConditionFailed, Reads};
+use oncebox::event::Message;
+use oncebox::restore::{Doubt, Wait};
+use oncebox_testing::{SqsBatch, item, number, text};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::shop::{Backup, Shop, dated, event, wait};
+use super::{done, waiting};
+
+#[derive(Serialize, Deserialize)]
+struct Told {
+    id: String,
+    value: Value,
+}
+oncebox::event!(Told = "Told", aggregate "Note", id id);
+
+fn told(value: impl Serialize) -> Told {
+    Told { id: "n".into(), value: json!(value) }
+}
+
+fn data() -> Table {
+    Table::new("data", ["id"])
+}
+
+async fn stock(reads: &Reads) -> Result<i64, HandlerError> {
+    Ok(reads.get_item::<Value>(&data(), "stock").await?.and_then(|item| item["n"].as_i64()).unwrap_or_default())
+}
+
+async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, HandlerError> {
+    let (effects, shared, own) = (Effects::new(), data().item("stock"), data().item(step.id()));
+    let (name, amount) = (step["name"].as_str().unwrap(), step["amount"].as_i64().unwrap());
+    let seen = if ["add", "set", "debit", "draw", "list"].contains(&name) { 0 } else { stock(&reads).await? };
+    Ok(match name {
+        "add" => effects.apply(shared.add("n", amount)),
+        "set" => effects.apply(shared.set("n", amount)),
+        "debit" => effects.apply(shared.subtract("n", amount).leaving_at_least(0)),
+        "draw" => effects.apply(own.set("n", fastrand::u32(..))),
+        "list" => effects.apply(own.add("n", 1)).emit(told(HashSet::<u8>::from_iter(0..30))),
+        "take" => effects.apply(shared.subtract("n", amount)).emit(told(seen)),
+        "scale" => effects.apply(shared.set("n", seen * amount)).emit(told(seen)),
+        "raise" => effects.apply(shared.set("n", seen + amount)).emit(told(seen)),
+        "put" => effects.apply(data().put(json!({"id": "stock", "n": seen + amount}))).emit(told(seen)),
+        "close" => effects.apply(shared.delete()),
+        "copy" => effects.apply(own.set("n", seen)),
+        _ => {
+            wait(Duration::from_secs(amount.unsigned_abs())).await;
+            effects.apply(own.set("n", seen)).emit(told(seen))
+        }
+    })
+}
+
+async fn insert(step: Message<Value>) -> Result<Insert, HandlerError> {
+    Ok(Insert::once("data", ["id"], item([("id", text(step.id())), ("n", number(fastrand::u32(..)))])))
+}
+
+async fn sell(_: Message<Value>) -> Result<Change, HandlerError> {
+    let change = Change::once("data", item([("id", text("stock"))])).add("n", number(-12));
+    Ok(change.only_if("n >= :needed", [(":needed", number(12))], OnConditionFailed::Stale))
+}
+
+/// Returns an event of an aggregate of its own, for a step such as `add 5`.
+fn body(id: usize, step: &str) -> String {
+    let (name, amount) = step.split_once(' ').unwrap_or((step, "0"));
+    let kind = if ["insert", "sell"].contains(&name) { name } else { "Step" };
+    let data = json!({"name": name, "amount": amount.parse::<i64>().unwrap()});
+    let mut event: Value = event(kind, &id.to_string(), data).parse().unwrap();
+    event["subject"] = json!(id.to_string());
+    event.to_string()
+}
+
+async fn shop() -> (Shop, Backup) {
+    let mut shop = Shop::new();
+    shop.configure = |builder| builder.on_type("Step", step).on_type("insert", insert);
+    shop.set("stock", 10);
+    let backup = shop.backup().await;
+    (shop, backup)
+}
+
+async fn send(shop: &mut Shop, steps: &[&str]) {
+    for step in steps {
+        assert_eq!(shop.send_body(body(shop.kept.len(), step)).await, "applied");
+    }
+}
+
+/// Runs the command, which must need no decision, and returns the events that it names.
+async fn redo(shop: &Shop) -> Vec<(usize, Doubt)> {
+    let mut restore = shop.find().await;
+    let left = restore.redo(shop, |_| None).await.unwrap();
+    assert!(left.is_empty(), "{left:?}\n{:?}", shop.kept);
+    restore.doubts().into_iter().map(|(event, doubt)| (event.answer.id.parse().unwrap(), doubt)).collect()
+}
+
+/// Restores the backup, expects the same items again, and returns the events that the command names.
+async fn restore_same(shop: &mut Shop, backup: &Backup) -> Vec<(usize, Doubt)> {
+    let before = (shop.memory.items("data"), shop.sent());
+    shop.restore(backup).await;
+    let named = redo(shop).await;
+    assert_eq!((shop.memory.items("data"), shop.sent()), before, "{:?}", shop.kept);
+    named
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_goes_before_the_writes_that_it_has_not_seen() {
+    let histories: [&[&str]; 6] = [
+        &["take 1", "add 5"],
+        &["scale 2", "add 5", "add 7"],
+        &["scale 2", "debit 5"],
+        &["scale 2", "take 5"],
+        &["bill", "set 99", "set 98"],
+        &["copy", "add 5"],
+    ];
+    for (steps, is_fifo) in histories.into_iter().flat_map(|steps| [(steps, false), (steps, true)]) {
+        let (mut shop, backup) = shop().await;
+        shop.is_fifo = is_fifo;
+        send(&mut shop, steps).await;
+        shop.shift_receipt("0", 4);
+        for _ in 0..2 {
+            assert_eq!(restore_same(&mut shop, &backup).await, [], "{steps:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_reader_goes_before_a_write_of_its_batch() {
+    let (mut shop, backup) = shop().await;
+    shop.kept = vec![body(0, "bill 20"), body(1, "set 99")];
+    let batch = SqsBatch::standard("shop").record("0", &shop.kept[0]).record("1", &shop.kept[1]);
+    shop.consumer().process(&batch.to_json(), shop.deadline()).await.unwrap();
+    assert_eq!((restore_same(&mut shop, &backup).await, shop.n("0")), (vec![], 10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_follows_the_write_that_it_has_seen_and_not_the_next() {
+    let (mut shop, backup) = shop().await;
+    send(&mut shop, &["set 20", "bill", "set 30"]).await;
+    shop.shift_receipt("1", -2);
+    assert_eq!(restore_same(&mut shop, &backup).await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_that_returns_by_chance_changes_no_result() {
+    let histories: [&[&str]; 5] = [
+        &["set 10", "take 1"],
+        &["set 5", "set 10", "scale 2"],
+        &["add 5", "add -5", "close"],
+        &["debit 10", "add 10", "take 1"],
+        &["add 5", "copy", "add -5", "take 1"],
+    ];
+    for steps in histories {
+        let (mut shop, backup) = shop().await;
+        send(&mut shop, steps).await;
+        assert_eq!(restore_same(&mut shop, &backup).await, [], "{steps:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_same_changes_need_no_decision_however_clocks_mix_a_busy_counter() {
+    let mut named = 0;
+    for seed in 0..20 {
+        let ((mut shop, backup), mut random) = (shop().await, fastrand::Rng::with_seed(seed));
+        for id in 0..12 {
+            send(&mut shop, &[&format!("{} {}", ["take", "add", "raise", "put"][random.usize(..4)], random.u8(1..9))])
+                .await;
+            shop.shift_receipt(&id.to_string(), random.i64(-2..=2));
+        }
+        named += restore_same(&mut shop, &backup).await.len();
+    }
+    assert!(named > 0, "no history has kept a wrong order");
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_reads_wait_without_a_neighbour_or_with_other_writes() {
+    for (pause, reader) in [(60, "take 1"), (0, "scale 2"), (0, "bill")] {
+        let (mut shop, backup) = shop().await;
+        send(&mut shop, &["add 5"]).await;
+        shop.set("stock", 70);
+        wait(Duration::from_secs(pause)).await;
+        send(&mut shop, &[reader]).await;
+        shop.restore(&backup).await;
+        assert_eq!(shop.redo().await, waiting([("1", Some(Wait::Differs))]), "{reader}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_list_from_a_set_needs_no_decision() {
+    let (mut shop, backup) = shop().await;
+    send(&mut shop, &["list"]).await;
+    assert_eq!(restore_same(&mut shop, &backup).await, [(0, Doubt::OtherData)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_later_command_names_a_redo_that_has_stored_other_values() {
+    let (mut shop, backup) = shop().await;
+    send(&mut shop, &["copy", "draw"]).await;
+    shop.set("stock", 70);
+    send(&mut shop, &["copy", "insert", "add 1"]).await;
+    for _ in 0..2 {
+        shop.restore(&backup).await;
+        assert_eq!(shop.deliver(&shop.kept[1], 1).await, "applied");
+        for _ in 0..2 {
+            assert_eq!(redo(&shop).await, [1, 2, 3].map(|id| (id, Doubt::OtherWrites)));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_redo_is_named_if_a_later_event_has_written_its_item_first() {
+    for (later, named) in [("set 50", vec![(0, Doubt::OtherOrder)]), ("add 50", vec![])] {
+        let (mut shop, backup) = shop().await;
+        send(&mut shop, &["add 1", later]).await;
+        shop.restore(&backup).await;
+        assert_eq!(shop.deliver(&shop.kept[1], 1).await, "applied");
+        for _ in 0..2 {
+            wait(Duration::from_secs(1)).await;
+            assert_eq!(redo(&shop).await, named);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_by_hand_put_no_earlier_event_in_doubt() {
+    let (mut shop, backup) = shop().await;
+    send(&mut shop, &["add 1"]).await;
+    shop.set("stock", 70);
+    send(&mut shop, &["scale 2"]).await;
+    shop.restore(&backup).await;
+    wait(Duration::from_secs(1)).await;
+    assert_eq!(shop.redo().await.len(), 1);
+    assert_eq!((shop.decide("1", done()).await, redo(&shop).await), (vec![], vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_condition_without_an_inbox_row_is_named_if_its_order_matters() {
+    let (mut shop, backup) = shop().await;
+    shop.configure = |builder| builder.remember_in_items_only().on_type("Step", step).on_type("sell", sell);
+    let late = dated(&body(1, "sell"), shop.database.now() - Duration::from_secs(30));
+    send(&mut shop, &["add 5"]).await;
+    assert_eq!(shop.send_body(late).await, "applied");
+    shop.restore(&backup).await;
+    assert_eq!(redo(&shop).await, [(1, Doubt::UnknownOrder)]);
+}
