@@ -171,7 +171,10 @@ impl RedoRequest<'_> {
     /// Reads all rows before any handler runs, so that a slow handler cannot hide a lost event.
     async fn find_lost(&self, messages: &[Message], concurrency: usize) -> Answers {
         let (messages, with_committed) = match messages.split_last() {
-            Some((Message(last), others)) if last.get() == WITH_COMMITTED => (others, true),
+            // An emulator writes the JSON again, with spaces.
+            Some((Message(last), others)) if String::from_iter(last.get().split_whitespace()) == WITH_COMMITTED => {
+                (others, true)
+            }
             _ => (messages, false),
         };
         let tasks: Vec<Task> = messages.iter().enumerate().flat_map(|(at, message)| self.tasks(at, message)).collect();
