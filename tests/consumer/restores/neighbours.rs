@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use aws_sdk_dynamodb::types::AttributeValue;
 use oncebox::consumer::HandlerError;
 use oncebox::dynamodb::Table;
 use oncebox::effect::{Change, Effects, Insert, OnConditionFailed, Reads};
@@ -22,6 +23,11 @@ struct Told {
 }
 oncebox::event!(Told = "Told", aggregate "Note", id id);
 
+#[derive(Deserialize)]
+struct Stock {
+    n: i64,
+}
+
 fn told(value: impl Serialize) -> Told {
     Told { id: "n".into(), value: json!(value) }
 }
@@ -31,7 +37,7 @@ fn data() -> Table {
 }
 
 async fn stock(reads: &Reads) -> Result<i64, HandlerError> {
-    Ok(reads.get_item::<Value>(&data(), "stock").await?.and_then(|item| item["n"].as_i64()).unwrap_or_default())
+    Ok(reads.get_item::<Stock>(&data(), "stock").await?.map_or(0, |stock| stock.n))
 }
 
 async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, HandlerError> {
@@ -48,6 +54,8 @@ async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, HandlerErro
         "scale" => effects.apply(shared.set("n", seen * amount)).emit(told(seen)),
         "raise" => effects.apply(shared.set("n", seen + amount)).emit(told(seen)),
         "put" => effects.apply(data().put(json!({"id": "stock", "n": seen + amount}))).emit(told(seen)),
+        "pick" => effects.apply(data().item(if seen > 10 { "3" } else { "other" }).set("n", 7)),
+        "untag" => effects.apply(shared.remove("tags")),
         "close" => effects.apply(shared.delete()),
         "copy" => effects.apply(own.set("n", seen)),
         _ => {
@@ -61,6 +69,10 @@ async fn insert(step: Message<Value>) -> Result<Insert, HandlerError> {
     Ok(Insert::once("data", ["id"], item([("id", text(step.id())), ("n", number(fastrand::u32(..)))])))
 }
 
+async fn tag(_: Message<Value>) -> Result<Change, HandlerError> {
+    Ok(Change::once("data", item([("id", text("stock"))])).add("tags", AttributeValue::Ss(vec!["new".into()])))
+}
+
 async fn sell(_: Message<Value>) -> Result<Change, HandlerError> {
     let change = Change::once("data", item([("id", text("stock"))])).add("n", number(-12));
     Ok(change.only_if("n >= :needed", [(":needed", number(12))], OnConditionFailed::Stale))
@@ -69,7 +81,7 @@ async fn sell(_: Message<Value>) -> Result<Change, HandlerError> {
 /// Returns an event of an aggregate of its own, for a step such as `add 5`.
 fn body(id: usize, step: &str) -> String {
     let (name, amount) = step.split_once(' ').unwrap_or((step, "0"));
-    let kind = if ["insert", "sell"].contains(&name) { name } else { "Step" };
+    let kind = if ["insert", "sell", "tag"].contains(&name) { name } else { "Step" };
     let data = json!({"name": name, "amount": amount.parse::<i64>().unwrap()});
     let mut event: Value = event(kind, &id.to_string(), data).parse().unwrap();
     event["subject"] = json!(id.to_string());
@@ -78,7 +90,7 @@ fn body(id: usize, step: &str) -> String {
 
 async fn shop() -> (Shop, Backup) {
     let mut shop = Shop::new();
-    shop.configure = |builder| builder.on_type("Step", step).on_type("insert", insert);
+    shop.configure = |builder| builder.on_type("Step", step).on_type("insert", insert).on_type("tag", tag);
     shop.set("stock", 10);
     let backup = shop.backup().await;
     (shop, backup)
@@ -246,4 +258,34 @@ async fn a_condition_without_an_inbox_row_is_named_if_its_order_matters() {
     assert_eq!(shop.send_body(late).await, "applied");
     shop.restore(&backup).await;
     assert_eq!(redo(&shop).await, [(1, Doubt::UnknownOrder)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_item_that_only_looks_the_same_hides_no_wrong_order() {
+    let (mut shop, backup) = shop().await;
+    send(&mut shop, &["raise 1", "set 10"]).await;
+    shop.restore(&backup).await;
+    assert_eq!(shop.deliver(&shop.kept[1], 1).await, "applied");
+    assert_eq!(redo(&shop).await, [(0, Doubt::OtherOrder)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_passes_no_addition_to_a_set() {
+    let (mut shop, _) = shop().await;
+    send(&mut shop, &["tag"]).await;
+    let backup = shop.backup().await;
+    send(&mut shop, &["tag", "untag"]).await;
+    assert_eq!(restore_same(&mut shop, &backup).await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_addition_is_not_overtaken_by_a_reader_that_had_come_first() {
+    let (mut shop, backup) = shop().await;
+    for (id, name) in [("0", "scale"), ("1", "add")] {
+        shop.send_body(event("Step", id, json!({"name": name, "amount": 2}))).await;
+    }
+    shop.shift_receipt("0", 2);
+    shop.restore(&backup).await;
+    assert_eq!(shop.deliver(&shop.kept[0], 1).await, "applied");
+    assert_eq!((redo(&shop).await, shop.n("stock")), (vec![], 22));
 }

@@ -73,7 +73,7 @@ pub(crate) struct RedoNotes {
     pub(crate) items: Vec<Written>,
     /// What that run has read or would check. Each read counts as a write that does not commute.
     pub(crate) reads: Vec<Written>,
-    /// The writes of the items that it has read and does not delete.
+    /// The writes of the items that it has read and does not delete, and that every addition changes.
     pub(crate) updates: Vec<Written>,
     /// Whether the handler has given one of its writes a condition.
     pub(crate) has_condition: bool,

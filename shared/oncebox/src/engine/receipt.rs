@@ -6,7 +6,7 @@ use super::fingerprint::Fingerprint;
 use super::{Committer, Delivery, MAX_INVOCATION, Verdict};
 use crate::dynamodb::guard::Seen;
 use crate::dynamodb::{Address, Intent, Item, ItemId};
-use crate::effect::{ConditionalEffect, Outgoing, WriteKind};
+use crate::effect::{ConditionalEffect, Outgoing, WriteKind, is_dated_marker};
 use crate::inbox::{CallReceipt, InboxKey, Receipt, Written, checksum, whole_seconds};
 use crate::sync::lock;
 
@@ -50,9 +50,11 @@ impl Committer {
                 continue;
             }
             notes.items.push(write);
-            notes.updates.extend(
-                seen.of(address).next().filter(|_| action.delete.is_none() && intent.item.is_some()).map(|_| write),
-            );
+            let shows_additions =
+                seen.of(address).next().is_some_and(|read| !read.item.as_deref().is_some_and(has_set));
+            notes
+                .updates
+                .extend((shows_additions && action.delete.is_none() && intent.item.is_some()).then_some(write));
         }
     }
 
@@ -105,6 +107,11 @@ impl Committer {
         key.put_with(Some(&receipt), self.restore_spans.mark(), delivery.loss().is_some())
             .map_err(|error| Verdict::Permanent(error.to_string()))
     }
+}
+
+/// An addition to a set can leave its item as it was.
+fn has_set(item: &Item) -> bool {
+    item.iter().any(|(name, value)| (value.is_ss() || value.is_ns() || value.is_bs()) && !is_dated_marker(name))
 }
 
 /// Returns whether an update expression has no other clause than `ADD`. The names of clauses are reserved words.

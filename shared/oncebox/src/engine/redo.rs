@@ -207,8 +207,7 @@ impl Committer {
         let notes = &mut *lock(&delivery.notes.after_restore);
         let items = if can_pass { notes.items.clone() } else { Vec::new() };
         // Only an uncertain commit that the tables have can be ahead of earlier events without the operator's knowledge.
-        notes.redone =
-            (loss.is_certain || !can_pass).then(|| Redone { difference: None, checked: notes.items.clone() });
+        notes.redone = (loss.is_certain || !can_pass).then(|| Redone { settled: true, ..Redone::default() });
         let now = loss.first_now.as_nanosecond().try_into().ok();
         let mut receipt =
             loss.receipt.clone().map(|receipt| Receipt { now, redone: notes.redone.clone(), items, ..receipt });

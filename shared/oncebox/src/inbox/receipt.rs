@@ -66,9 +66,12 @@ pub(crate) struct Receipt {
 pub(crate) struct Redone {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) difference: Option<Difference>,
-    /// The writes that are in their right place, because the handler has found the item as before, or an operator says so.
+    /// The writes whose items the handler has found as before. No addition can have been swapped with them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) checked: Vec<Written>,
+    /// Whether the tables had its writes already, from the backup or from an operator.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) settled: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -53,21 +53,33 @@ impl Restore {
     pub fn doubts(&self) -> Vec<(&Lost, Doubt)> {
         let mut events = Vec::from_iter(&self.committed);
         events.sort_by_key(|event| (event.turn, event.answer.at, event.place));
-        let (mut unchecked, mut all, mut doubts) = (Writers::default(), Writers::default(), Vec::new());
+        let [mut checked, mut unchecked, mut all]: [Writers; 3] = Default::default();
+        let mut doubts = Vec::new();
         for event in &events {
             event.uses().for_each(|write| all.add(write, event.place));
         }
+        events.retain(|event| !event.answer.redone.as_ref().is_some_and(|redone| redone.settled));
         for event @ Lost { answer, place, .. } in events {
-            let writes = event.unchecked_writes();
+            // An assignment can leave an item as it was, so a handler that finds the same item proves nothing about it.
+            let is_late = |write: &Written| {
+                if event.is_checked(*write) {
+                    unchecked.has_later(write.as_addition(), *place)
+                } else {
+                    unchecked.has_later(*write, *place) || (!write.commutes() && checked.has_later(*write, *place))
+                }
+            };
             let doubt = match answer.redone.as_ref().map(|redone| redone.difference) {
                 Some(Some(Difference::Writes)) => Some(Doubt::OtherWrites),
-                Some(_) if writes.clone().any(|write| unchecked.has_later(write, *place)) => Some(Doubt::OtherOrder),
+                Some(_) if answer.items.iter().any(is_late) => Some(Doubt::OtherOrder),
                 Some(Some(Difference::Data)) => Some(Doubt::OtherData),
                 _ if answer.has_row => None,
                 _ => event.uses().any(|item| all.has_later(item, *place)).then_some(Doubt::UnknownOrder),
             };
             doubts.extend(doubt.map(|doubt| (event, doubt)));
-            writes.for_each(|write| unchecked.add(write, *place));
+            for write in &answer.items {
+                let writers = if event.is_checked(*write) { &mut checked } else { &mut unchecked };
+                writers.add(*write, *place);
+            }
         }
         doubts.sort_by_key(|(event, _)| event.place);
         doubts

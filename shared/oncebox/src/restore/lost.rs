@@ -109,10 +109,9 @@ impl Lost {
         self.answer.reads.iter().copied().filter(move |read| !is_written(read))
     }
 
-    /// Returns those writes of a done event that are not known to be in their right place.
-    pub(super) fn unchecked_writes(&self) -> impl Iterator<Item = Written> + Clone {
-        let checked = self.answer.redone.as_ref().map_or(&[][..], |redone| &redone.checked);
-        self.answer.items.iter().copied().filter(|write| !checked.contains(write))
+    /// Returns whether the redo of this event has found the item of a write as its first commit did.
+    pub(super) fn is_checked(&self, write: Written) -> bool {
+        self.answer.redone.as_ref().is_some_and(|redone| redone.checked.contains(&write))
     }
 
     /// Returns whether a FIFO queue has delivered one of the two after the other.

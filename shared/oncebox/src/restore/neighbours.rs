@@ -35,7 +35,11 @@ impl Lost {
     /// Returns whether this event, whose changes are the same as before, could undo a write of a later one that is done.
     fn could_undo(&self, later: &Self) -> bool {
         let is_kept = |write: &Written| write.commutes() && self.answer.reads.contains(&write.as_read());
-        later.unchecked_writes().any(|write| write.conflicts_with_any(&self.answer.items) && !is_kept(&write))
+        later
+            .answer
+            .items
+            .iter()
+            .any(|write| write.conflicts_with_any(&self.answer.items) && !later.is_checked(*write) && !is_kept(write))
     }
 
     fn add_to(&self, passed: &mut Passed) {

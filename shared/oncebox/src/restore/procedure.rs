@@ -123,7 +123,13 @@ impl Restore {
         let mut written: BTreeMap<String, BTreeSet<Written>> = BTreeMap::new();
         for (place, mut event) in all.into_iter().enumerate().rev() {
             if event.answer.is_committed {
-                written.entry(event.entity()).or_default().extend(&event.answer.items);
+                // An early try may pass additions, which an interrupted command leaves to the next one.
+                let items = event
+                    .answer
+                    .items
+                    .iter()
+                    .map(|write| if event.is_checked(*write) { write.as_addition() } else { *write });
+                written.entry(event.entity()).or_default().extend(items);
                 self.committed.push(Lost { place, ..event });
             } else {
                 event.passed_by = vec![written.get(&event.entity()).into_iter().flatten().copied().collect()];
