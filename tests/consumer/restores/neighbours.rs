@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::shop::{Backup, Shop, dated, event, wait};
-use super::{done, waiting};
+use super::{done, lost, waiting};
 
 #[derive(Serialize, Deserialize)]
 struct Told {
@@ -55,7 +55,6 @@ async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, HandlerErro
         "raise" => effects.apply(shared.set("n", seen + amount)).emit(told(seen)),
         "put" => effects.apply(data().put(json!({"id": "stock", "n": seen + amount}))).emit(told(seen)),
         "pick" => effects.apply(data().item(if seen > 10 { "3" } else { "other" }).set("n", 7)),
-        "untag" => effects.apply(shared.remove("tags")),
         "close" => effects.apply(shared.delete()),
         "copy" => effects.apply(own.set("n", seen)),
         _ => {
@@ -159,7 +158,8 @@ async fn a_reader_follows_the_write_that_it_has_seen_and_not_the_next() {
 
 #[tokio::test(start_paused = true)]
 async fn a_value_that_returns_by_chance_changes_no_result() {
-    let histories: [&[&str]; 5] = [
+    let histories: [&[&str]; 6] = [
+        &["set 20", "set 20", "pick", "copy"],
         &["set 10", "take 1"],
         &["set 5", "set 10", "scale 2"],
         &["add 5", "add -5", "close"],
@@ -189,8 +189,8 @@ async fn the_same_changes_need_no_decision_however_clocks_mix_a_busy_counter() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn other_reads_wait_without_a_neighbour_or_with_other_writes() {
-    for (pause, reader) in [(60, "take 1"), (0, "scale 2"), (0, "bill")] {
+async fn other_reads_wait_if_no_swap_explains_them() {
+    for (pause, reader) in [(60, "take 1"), (0, "take 1"), (0, "scale 2"), (0, "bill")] {
         let (mut shop, backup) = shop().await;
         send(&mut shop, &["add 5"]).await;
         shop.set("stock", 70);
@@ -288,4 +288,25 @@ async fn an_addition_is_not_overtaken_by_a_reader_that_had_come_first() {
     shop.restore(&backup).await;
     assert_eq!(shop.deliver(&shop.kept[0], 1).await, "applied");
     assert_eq!((redo(&shop).await, shop.n("stock")), (vec![], 22));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_counter_that_another_writer_has_changed_waits_among_its_readers() {
+    let (mut shop, backup) = shop().await;
+    send(&mut shop, &["raise 1", "raise 1"]).await;
+    shop.set("stock", 70);
+    send(&mut shop, &["raise 1", "raise 1"]).await;
+    shop.restore(&backup).await;
+    assert_eq!((shop.redo().await.len(), shop.n("stock")), (2, 12));
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_events_at_the_edge_find_their_order_too() {
+    let (mut shop, _) = shop().await;
+    let backup = shop.backup_now();
+    send(&mut shop, &["bill", "set 99"]).await;
+    shop.shift_receipt("0", 2);
+    shop.restore(&backup).await;
+    assert!(shop.find().await.run(&shop, |_| Some(lost())).await.unwrap().is_empty());
+    assert_eq!((shop.n("0"), shop.n("stock")), (10, 99));
 }

@@ -327,7 +327,11 @@ impl Task {
             wait,
             is_overtaken: obstacle == Some(Obstacle::Overtaken),
             is_committed: notes.committed.is_some(),
-            has_data: self.notes.lost_receipt().is_some_and(|receipt| receipt.data.is_some()),
+            has_data: self
+                .notes
+                .lost_receipt()
+                .or(notes.committed.as_deref())
+                .is_some_and(|receipt| receipt.data.is_some()),
             has_call: self.notes.lost_receipt().is_some_and(|receipt| receipt.call.is_some()),
             items: notes.committed.as_ref().map_or(&notes.items, |receipt| &receipt.items).clone(),
             reads: notes.reads.clone(),

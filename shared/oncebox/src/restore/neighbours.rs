@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use jiff::SignedDuration;
+
 use super::lost::{Lost, MAX_COMPARED, NEAR};
 use crate::engine::Passed;
 use crate::inbox::Written;
@@ -13,6 +15,8 @@ use crate::inbox::Written;
 const MAX_PASSED_WRITES: usize = 8;
 /// The factor by which one neighbour must be nearer than another, so that a swap with it is the better guess.
 const MUCH_NEARER: i32 = 10;
+/// How long after its receipt a transaction is usually committed at the latest.
+const COMMIT_TIME: SignedDuration = SignedDuration::from_millis(250);
 
 impl Lost {
     fn reads_from(&self, writer: &Self) -> bool {
@@ -42,6 +46,21 @@ impl Lost {
             .any(|write| write.conflicts_with_any(&self.answer.items) && !later.is_checked(*write) && !is_kept(write))
     }
 
+    /// Returns whether the reader must not pass this event. The redo of a handler that reads can use other items than its
+    /// forecast, which is worth the risk only if the two ran at the same time.
+    fn stays_before(&self, reader: &Self) -> bool {
+        let had_ended = reader.answer.began_at.is_some_and(|at| at.duration_since(self.answer.first_at) > COMMIT_TIME);
+        self.shares_queue(reader) || (had_ended && !self.answer.reads.is_empty())
+    }
+
+    /// Returns whether this done event can have been in the wrong place unnoticed. One that has found its item as before was
+    /// not, and one that has needed an excuse itself must not excuse the next.
+    fn can_excuse(&self, reader: &Self) -> bool {
+        let differs = self.answer.redone.as_ref().is_some_and(|redone| redone.difference.is_some());
+        let is_unchecked = |write: &Written| write.conflicts_with_any(&reader.answer.reads) && !self.is_checked(*write);
+        !(differs && self.answer.has_data) && self.answer.items.iter().any(is_unchecked)
+    }
+
     fn add_to(&self, passed: &mut Passed) {
         let (items, reads) = (&self.answer.items, &self.answer.reads);
         passed.writes.extend(items);
@@ -52,14 +71,19 @@ impl Lost {
 }
 
 /// Returns the position in `open` of the next event that can have read an item before `writer` wrote it, and what it would pass.
+/// It looks no further than the events that need no operator (`is_ready`), and takes one that nothing holds back (`is_free`).
 pub(super) fn early_reader(
     writer: &Lost,
     open: &VecDeque<Lost>,
+    is_ready: impl Fn(&Lost) -> bool,
     is_free: impl Fn(&Lost) -> bool,
 ) -> Option<(usize, Passed)> {
     let written = Vec::from_iter(writer.answer.items.iter().map(|write| write.as_read()));
     let mut writes = 1;
     for (position, event) in open.iter().enumerate().take(MAX_COMPARED) {
+        if !is_ready(event) {
+            break;
+        }
         let Lost { answer, .. } = event;
         let can_be_compared = answer.began_at.is_some() && !answer.has_call && event.tried_before != Some(writer.place);
         if can_be_compared && event.reads_from(writer) && event.overlaps(writer) && is_free(event) {
@@ -68,14 +92,14 @@ pub(super) fn early_reader(
             // The consumer checks this again, with the items that the handler then uses.
             let updates = answer.items.iter().copied().filter(|write| answer.reads.contains(&write.as_read()));
             if passed.allows(&answer.items, &answer.reads, &Vec::from_iter(updates))
-                && !earlier.any(|one| one.shares_queue(event))
+                && !earlier.any(|one| one.stays_before(event))
             {
                 return Some((position, passed));
             }
         }
         writes += usize::from(answer.items.iter().any(|write| write.conflicts_with_any(&written)));
         // A handler that has shown no write can have any.
-        if writes > MAX_PASSED_WRITES || answer.items.is_empty() || event.needs_operator() {
+        if writes > MAX_PASSED_WRITES || answer.items.is_empty() {
             break;
         }
     }
@@ -90,7 +114,15 @@ pub(super) fn explains_other_reads(event: &Lost, done: &BTreeMap<usize, Lost>, o
     };
     let earlier = done.range(..event.place).rev().take(MAX_COMPARED).map(|(_, other)| other);
     let mut later = done.range(event.place..).take(MAX_COMPARED).map(|(_, other)| other);
-    let Some(nearest) = earlier.chain(later.clone()).filter_map(distance).min() else { return false };
+    let done = earlier.chain(later.clone());
+    let Some(nearest) = done.clone().filter(|other| other.can_excuse(event)).filter_map(distance).min() else {
+        return false;
+    };
+    // It was tried before and after its only neighbour, so another writer has changed the item.
+    let mut neighbours = done.chain(open.iter().take(MAX_COMPARED)).filter(|other| distance(other).is_some());
+    if neighbours.all(|other| event.tried_before == Some(other.place)) {
+        return false;
+    }
     // A much nearer write is probably the swapped one, and can still go first.
     let mut rivals = open.iter().take(MAX_COMPARED).filter(|other| other.overwrites(event)).filter_map(distance);
     rivals.all(|rival| rival > nearest / MUCH_NEARER) && !later.any(|other| event.could_undo(other))

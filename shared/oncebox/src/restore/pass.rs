@@ -25,6 +25,13 @@ pub(super) struct Pass {
 }
 
 impl Lost {
+    /// Returns whether it gets an ordinary redo when its turn comes.
+    fn is_ready(&self, decision: Option<Decision>) -> bool {
+        let is_lost_edge =
+            |decided: Decision| self.answer.wait == Some(Wait::Edge) && decided.is_lost && !decided.is_done;
+        self.behind_loss.is_none() && !self.is_left_out && decision.map_or(!self.needs_operator(), is_lost_edge)
+    }
+
     fn request(&mut self, decision: Decision) -> Redo {
         // The operator cannot have known of the events that have passed it in this run.
         let accepted = usize::from(decision.accepts && self.answer.is_overtaken);
@@ -96,13 +103,9 @@ impl Pass {
                 self.waiting.add(event);
                 continue;
             }
-            let is_free = |reader: &Lost| {
-                reader.behind_loss.is_none()
-                    && !reader.needs_operator()
-                    && decide(reader).is_none()
-                    && !self.waiting.concerns(reader)
-            };
-            if !is_done && let Some(reader) = early_reader(&event, &self.open, is_free) {
+            let is_ready = |later: &Lost| later.is_ready(decide(later));
+            let is_free = |reader: &Lost| !self.waiting.concerns(reader);
+            if !is_done && let Some(reader) = early_reader(&event, &self.open, is_ready, is_free) {
                 // The events of this request must be done first.
                 if events.is_empty() {
                     (events, request) = self.take_early(&event, reader).into_iter().unzip();
@@ -163,6 +166,7 @@ impl Pass {
     fn is_swapped(&self, event: &Lost) -> bool {
         event.answer.has_other_reads
             && matches!(event.comparison, Comparison::Usual)
+            && self.open.front().is_none_or(|next| next.place > event.place)
             && !self.waiting.concerns(event)
             && explains_other_reads(event, &self.done, &self.open)
     }
@@ -171,7 +175,8 @@ impl Pass {
     fn take_early(&mut self, writer: &Lost, (position, passed): (usize, Passed)) -> Option<(Lost, Redo)> {
         let mut reader = Lost { tried_before: Some(writer.place), ..self.open.remove(position)? };
         self.early_from = Some(position + 1);
-        let request = Redo { comparison: Comparison::Early(passed), ..reader.request(Decision::default()) };
+        let decision = Decision { is_lost: reader.answer.wait == Some(Wait::Edge), ..Decision::default() };
+        let request = Redo { comparison: Comparison::Early(passed), ..reader.request(decision) };
         Some((reader, request))
     }
 
