@@ -55,6 +55,7 @@ async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, HandlerErro
         "raise" => effects.apply(shared.set("n", seen + amount)).emit(told(seen)),
         "put" => effects.apply(data().put(json!({"id": "stock", "n": seen + amount}))).emit(told(seen)),
         "pick" => effects.apply(data().item(if seen > 10 { "3" } else { "other" }).set("n", 7)),
+        "untag" => effects.apply(shared.remove("tags")),
         "close" => effects.apply(shared.delete()),
         "copy" => effects.apply(own.set("n", seen)),
         _ => {
@@ -309,4 +310,27 @@ async fn lost_events_at_the_edge_find_their_order_too() {
     shop.restore(&backup).await;
     assert!(shop.find().await.run(&shop, |_| Some(lost())).await.unwrap().is_empty());
     assert_eq!((shop.n("0"), shop.n("stock")), (10, 99));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_debit_is_tried_right_after_the_credit_that_it_lacks() {
+    let (mut shop, backup) = shop().await;
+    send(&mut shop, &["add 5", "debit 15", "set 1"]).await;
+    shop.shift_receipt("1", -2);
+    assert_eq!(restore_same(&mut shop, &backup).await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_readers_need_no_decision_if_their_counter_returns_to_a_value() {
+    let (mut shop, backup) = shop().await;
+    for (id, step) in [(1, "raise 1"), (2, "take 1"), (0, "raise 25")] {
+        shop.kept.push(body(id, step));
+        assert_eq!(shop.deliver(&body(id, step), 1).await, "applied");
+    }
+    shop.change_rows(|row| {
+        let mut receipt: Value = row["oncebox_receipt"].as_s().unwrap().parse().unwrap();
+        receipt["at"] = json!(shop.database.now().as_microsecond());
+        row.insert("oncebox_receipt".to_owned(), text(receipt.to_string()));
+    });
+    assert_eq!(restore_same(&mut shop, &backup).await, [(1, Doubt::OtherWrites), (2, Doubt::OtherData)]);
 }

@@ -53,12 +53,14 @@ impl Lost {
         self.shares_queue(reader) || (had_ended && !self.answer.reads.is_empty())
     }
 
-    /// Returns whether this done event can have been in the wrong place unnoticed. One that has found its item as before was
-    /// not, and one that has needed an excuse itself must not excuse the next.
+    /// Returns whether this done event can have been in the wrong place unnoticed. One that
+    /// has needed an excuse itself must not excuse the next.
     fn can_excuse(&self, reader: &Self) -> bool {
         let differs = self.answer.redone.as_ref().is_some_and(|redone| redone.difference.is_some());
         let is_unchecked = |write: &Written| write.conflicts_with_any(&reader.answer.reads) && !self.is_checked(*write);
-        !(differs && self.answer.has_data) && self.answer.items.iter().any(is_unchecked)
+        // A counter can return to a value, so that the wrong one of two concurrent readers has found it.
+        let is_concurrent = self.answer.first_at.duration_since(reader.answer.first_at).abs() <= COMMIT_TIME;
+        !(differs && self.answer.has_data) && (is_concurrent || self.answer.items.iter().any(is_unchecked))
     }
 
     fn add_to(&self, passed: &mut Passed) {

@@ -75,7 +75,7 @@ impl Waiting {
 
     /// Returns whether this event would pass one that gets another try after it.
     pub(super) fn is_passed_by(&self, event: &Lost) -> bool {
-        self.linked(event).next().is_some()
+        self.passed_by(event).next().is_some()
     }
 
     /// Returns whether an earlier event waits that has the aggregate of this one, or may use its items.
@@ -86,7 +86,7 @@ impl Waiting {
     /// Removes the events that `done` has passed and that another try can finish, the latest first.
     pub(super) fn take_passed(&mut self, done: &Lost) -> Vec<Lost> {
         let mut taken = Vec::new();
-        let places: BTreeSet<usize> = self.linked(done).map(|passed| passed.place).collect();
+        let places: BTreeSet<usize> = self.passed_by(done).map(|passed| passed.place).collect();
         for place in places.into_iter().rev() {
             let Some(passed) = self.aside.get_mut(&place) else { continue };
             let is_same_entity = passed.entity() == done.entity();
@@ -117,6 +117,17 @@ impl Waiting {
             self.holders.entry(link).or_default().insert(event.place);
         }
         self.aside.insert(event.place, Lost { excused: 0, comparison: Comparison::Usual, ..event });
+    }
+
+    /// Returns the events that get another try after this one. A failed neighbour needs it before the next takes what it lacks.
+    fn passed_by(&self, event: &Lost) -> impl Iterator<Item = &Lost> {
+        let earlier = self.aside.range(..event.place).rev().take(MAX_COMPARED).map(|(_, earlier)| earlier);
+        let failed = earlier.filter(|earlier| {
+            let is_changed =
+                earlier.answer.items.iter().any(|item| item.as_read().conflicts_with_any(&event.answer.items));
+            earlier.answer.wait.is_none() && earlier.answer.has_condition && earlier.is_near(event) && is_changed
+        });
+        self.linked(event).chain(failed)
     }
 
     /// Returns the earlier events that are not done, and whose order with this one matters.
