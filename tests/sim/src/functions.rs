@@ -145,6 +145,12 @@ pub(crate) fn without_network(world: &Arc<World>) -> Database {
     Database::new(world.tables.clone()).with_time(clock, CountedIds::default())
 }
 
+/// Like [`without_network`], but with the ids of all processes, for writers that can commit in the same millisecond.
+pub(crate) fn with_shared_ids(world: &Arc<World>) -> Database {
+    let clock = ProcessClock { world: Arc::clone(world), offset: SignedDuration::ZERO };
+    Database::new(world.tables.clone()).with_time(clock, world.ids.clone())
+}
+
 /// Starts a process of the API that places orders.
 pub(crate) fn outbox(world: &Arc<World>) -> Outbox {
     new_outbox(world, database(world)).inbox("inbox")

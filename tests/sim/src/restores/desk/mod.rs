@@ -123,7 +123,7 @@ impl Desk {
             assert_eq!(self.request(step).await, StatusCode::OK);
             lock(&self.requests).push(step.clone());
         } else {
-            let partner = handlers::outbox(functions::without_network(&self.world), "partner");
+            let partner = handlers::outbox(functions::with_shared_ids(&self.world), "partner");
             partner.commit(Transaction::new().emit(step.clone())).await.unwrap();
         }
         if let Some(consumer) = step.consumer() {
