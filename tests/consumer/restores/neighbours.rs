@@ -334,3 +334,15 @@ async fn concurrent_readers_need_no_decision_if_their_counter_returns_to_a_value
     });
     assert_eq!(restore_same(&mut shop, &backup).await, [(1, Doubt::OtherWrites), (2, Doubt::OtherData)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_write_that_a_reader_lacks_passes_the_events_behind_that_reader() {
+    let (mut shop, backup) = shop().await;
+    shop.is_fifo = true;
+    send(&mut shop, &["add 5"]).await;
+    for id in ["1", "2"] {
+        shop.send_body(event("Step", id, json!({"name": "take", "amount": 1}))).await;
+    }
+    shop.shift_receipt("0", 3);
+    assert_eq!(restore_same(&mut shop, &backup).await, []);
+}

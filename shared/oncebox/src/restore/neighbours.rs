@@ -1,7 +1,7 @@
 //! Events that used one item at nearly the same time, so that their receipts can have the wrong order.
 //!
-//! A handler reads before its receipt is written, a commit takes time, and clocks differ. A reader can therefore stand behind a
-//! write that it has not seen. No redo can be undone, so the reader gets an early try before that write.
+//! A handler reads before its receipt is written, a commit takes time, and clocks differ. A reader can therefore be sorted after a
+//! write that it never saw. No redo can be undone, so the reader gets an early try before that write.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -53,8 +53,8 @@ impl Lost {
         self.shares_queue(reader) || (had_ended && !self.answer.reads.is_empty())
     }
 
-    /// Returns whether this done event can have been in the wrong place unnoticed. One that
-    /// has needed an excuse itself must not excuse the next.
+    /// Returns whether this done event can have been in the wrong place unnoticed. One that has needed an excuse itself
+    /// must not excuse the next.
     fn can_excuse(&self, reader: &Self) -> bool {
         let differs = self.answer.redone.as_ref().is_some_and(|redone| redone.difference.is_some());
         let is_unchecked = |write: &Written| write.conflicts_with_any(&reader.answer.reads) && !self.is_checked(*write);
@@ -108,7 +108,7 @@ pub(super) fn early_reader(
     None
 }
 
-/// Returns whether a neighbour that is done can be the reason why this event reads other values, so that it waits in vain.
+/// Returns whether a neighbour that is done can be the reason why this event reads other values. Waiting would not change that.
 pub(super) fn explains_other_reads(event: &Lost, done: &BTreeMap<usize, Lost>, open: &VecDeque<Lost>) -> bool {
     let distance = |other: &Lost| {
         let is_neighbour = event.reads_from(other) && event.overlaps(other);

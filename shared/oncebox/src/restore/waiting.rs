@@ -159,6 +159,12 @@ impl Waiting {
         let linked = self.linked(event);
         let linked =
             linked.filter(|earlier| !self.cause_of(earlier).lacks_something() || earlier.entity() == event.entity());
+        // The write that a swapped reader lacks also passes the events that wait behind that reader.
+        let linked = linked.map(|earlier| {
+            let cause = self.cause_of(earlier);
+            let is_needed = cause.answer.has_other_reads && cause.shares_item(event, &[]);
+            if is_needed && !earlier.shares_queue(event) && !earlier.needs_operator() { cause } else { earlier }
+        });
         let holder = linked.chain(self.interfering(event)).find(|earlier| self.holds_back(earlier, event));
         (event.behind, event.cause) = match holder.filter(|_| event.behind_loss.is_none()) {
             Some(Lost { behind: Some(first), cause, .. }) => (Some(first.clone()), *cause),
