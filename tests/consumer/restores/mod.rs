@@ -1,9 +1,11 @@
 //! A restore redoes writes, and nothing else.
 
+mod counter;
 mod neighbours;
 mod order;
 mod other_aggregates;
 mod overtaken;
+mod races;
 mod same_result;
 mod shop;
 mod without_rows;

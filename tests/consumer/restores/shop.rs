@@ -294,10 +294,14 @@ impl Shop {
 
     /// Makes it look as if the clock of an event's process had been off.
     pub(super) fn shift_receipt(&self, id: &str, seconds: i64) {
+        self.shift_receipt_by_millis(id, seconds * 1000);
+    }
+
+    pub(super) fn shift_receipt_by_millis(&self, id: &str, millis: i64) {
         self.change_rows(|row| {
             if row["pk"] == text(format!("shop#/test#{id}")) {
                 let mut receipt: Value = serde_json::from_str(row["oncebox_receipt"].as_s().unwrap()).unwrap();
-                receipt["at"] = json!(receipt["at"].as_i64().unwrap() + seconds * 1_000_000);
+                receipt["at"] = json!(receipt["at"].as_i64().unwrap() + millis * 1000);
                 row.insert("oncebox_receipt".to_owned(), text(receipt.to_string()));
             }
         });

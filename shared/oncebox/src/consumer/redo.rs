@@ -116,9 +116,12 @@ pub struct Answer {
     pub(crate) has_condition: bool,
     /// When the invocation of its first commit began, if its receipt has a checksum of its reads.
     pub(crate) began_at: Option<Timestamp>,
-    /// Whether it waits although it makes the same changes, because it reads and emits other values.
+    /// Whether it waits, and its handler has not found what it read for its first commit.
     #[serde(default)]
-    pub(crate) has_other_reads: bool,
+    pub(crate) reads_differ: bool,
+    /// Whether it makes the same changes in spite of that, and only emits other data.
+    #[serde(default, rename = "has_other_reads")]
+    pub(crate) has_same_changes: bool,
     /// How its redo compares with its first commit.
     pub(crate) redone: Option<Redone>,
 }
@@ -340,7 +343,8 @@ impl Task {
                 .notes
                 .lost_receipt()
                 .and_then(|receipt| Timestamp::from_nanosecond(receipt.saw.and(receipt.now)?.into()).ok()),
-            has_other_reads: obstacle == Some(Obstacle::OtherReads),
+            reads_differ: wait == Some(Wait::Differs) && notes.reads_differ,
+            has_same_changes: obstacle == Some(Obstacle::OtherReads),
             redone: notes.committed.as_ref().map_or(&notes.redone, |receipt| &receipt.redone).clone(),
         }
     }

@@ -77,6 +77,8 @@ pub(crate) struct RedoNotes {
     pub(crate) updates: Vec<Written>,
     /// Whether the handler has given one of its writes a condition.
     pub(crate) has_condition: bool,
+    /// Whether that run has read other values than the first commit, or has found nothing to write.
+    pub(crate) reads_differ: bool,
     /// How that run compares with the first commit.
     pub(crate) redone: Option<Redone>,
     /// Why the event waits.

@@ -54,6 +54,9 @@ impl Delivery<'_> {
     /// Compares the receipt of a redo with that of the lost commit, and adds what the row must keep of that.
     pub(super) fn continue_receipt(&self, receipt: &mut Receipt, loss: &Loss) -> Result<(), Verdict> {
         if let Some(obstacle) = self.obstacle(receipt, loss.receipt.as_ref()) {
+            let old = loss.receipt.as_ref().filter(|old| old.wrote.is_some());
+            lock(&self.notes.after_restore).reads_differ =
+                old.is_some_and(|old| old.saw != receipt.saw || receipt.no_writes);
             return Err(self.stop_at(obstacle));
         }
         let (notes, mut redone) = (&mut *lock(&self.notes.after_restore), Redone::default());

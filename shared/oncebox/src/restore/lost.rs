@@ -10,6 +10,9 @@ use crate::inbox::Written;
 /// Two receipts within this time can be in the wrong order.
 pub(super) const NEAR: SignedDuration = SignedDuration::from_secs(10);
 
+/// How long after its receipt a transaction is usually committed at the latest.
+pub(super) const COMMIT_TIME: SignedDuration = SignedDuration::from_millis(250);
+
 /// With how many others an event is compared, because comparing each pair would take too long. If more events wait, they hold
 /// back all later ones.
 pub(super) const MAX_COMPARED: usize = 1000;
@@ -117,6 +120,21 @@ impl Lost {
     /// Returns whether a FIFO queue has delivered one of the two after the other.
     pub(super) fn shares_queue(&self, other: &Self) -> bool {
         self.is_fifo && self.consumer == other.consumer && self.entity() == other.entity()
+    }
+
+    pub(super) fn reads_from(&self, writer: &Self) -> bool {
+        writer.answer.items.iter().any(|write| write.conflicts_with_any(&self.answer.reads))
+    }
+
+    /// Returns whether the other event can have been committed while this one ran.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        let (began_at, at) = (self.answer.began_at.unwrap_or(self.answer.first_at), other.answer.first_at);
+        began_at.duration_since(at) <= NEAR && at.duration_since(self.answer.first_at) <= NEAR
+    }
+
+    /// Returns whether the two can have been committed in either order, even if their clocks were right.
+    pub(super) fn is_concurrent(&self, other: &Self) -> bool {
+        self.answer.first_at.duration_since(other.answer.first_at).abs() <= COMMIT_TIME
     }
 
     pub(super) fn is_near(&self, other: &Self) -> bool {

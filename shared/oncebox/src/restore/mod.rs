@@ -14,6 +14,7 @@ mod lost;
 mod neighbours;
 mod pass;
 mod procedure;
+mod swaps;
 mod waiting;
 
 pub use crate::consumer::redo::{Answer, Answers, Request};

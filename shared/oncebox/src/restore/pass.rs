@@ -2,10 +2,11 @@
 //!
 //! A failure is first retried in its place, because a write that passes it can change the result.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
-use super::lost::has_room;
-use super::neighbours::{early_reader, explains_other_reads};
+use super::lost::{MAX_COMPARED, has_room};
+use super::neighbours::early_reader;
+use super::swaps::Done;
 use super::waiting::Waiting;
 use super::{Answer, Decision, Lost, Wait};
 use crate::consumer::redo::Redo;
@@ -18,8 +19,7 @@ const RETRIES_IN_PLACE: u8 = 2;
 pub(super) struct Pass {
     open: VecDeque<Lost>,
     waiting: Waiting,
-    /// The events that have written to the restored tables, by their places.
-    done: BTreeMap<usize, Lost>,
+    done: Done,
     /// If the last request is an early try, the position in `open` to which its event returns.
     early_from: Option<usize>,
 }
@@ -30,6 +30,19 @@ impl Lost {
         let is_lost_edge =
             |decided: Decision| self.answer.wait == Some(Wait::Edge) && decided.is_lost && !decided.is_done;
         self.behind_loss.is_none() && !self.is_left_out && decision.map_or(!self.needs_operator(), is_lost_edge)
+    }
+
+    fn note_failure(&mut self, new: Answer) {
+        let old = &mut self.answer;
+        // A handler that fails does not say what it would write.
+        if !new.items.is_empty() || new.wait == Some(Wait::Differs) {
+            // An item that it no longer writes can be the one whose condition is false.
+            old.reads.extend(old.items.iter().filter(|item| !new.items.contains(item)).map(|item| item.as_read()));
+            old.items = new.items;
+        }
+        old.reads = Vec::from_iter(BTreeSet::from_iter(old.reads.drain(..).chain(new.reads)));
+        (old.error, old.is_outage, old.wait, old.is_overtaken) = (new.error, new.is_outage, new.wait, new.is_overtaken);
+        (old.reads_differ, old.has_same_changes) = (new.reads_differ, new.has_same_changes);
     }
 
     fn request(&mut self, decision: Decision) -> Redo {
@@ -51,13 +64,12 @@ impl Lost {
 
 impl Pass {
     pub(super) fn new(events: Vec<Lost>, done: Vec<Lost>) -> Self {
-        let done = done.into_iter().map(|event| (event.place, event)).collect();
-        Self { open: events.into(), done, ..Self::default() }
+        Self { open: events.into(), done: Done::new(done), ..Self::default() }
     }
 
     /// Returns the events that are not done and those that are, each in their order.
     pub(super) fn end(self) -> (Vec<Lost>, Vec<Lost>) {
-        (self.waiting.into_events(), self.done.into_values().collect())
+        (self.waiting.into_events(), self.done.into_events())
     }
 
     /// Returns all events, each with the one that will hold it back.
@@ -78,8 +90,13 @@ impl Pass {
         others
     }
 
-    /// Returns the consumer of the next event.
-    pub(super) fn next_consumer(&self) -> Option<String> {
+    /// Chooses the next event, and returns its consumer.
+    pub(super) fn next_consumer(&mut self) -> Option<String> {
+        if self.waiting.is_due_before(self.open.front())
+            && let Some(event) = self.waiting.take_postponed()
+        {
+            self.open.push_front(Lost { comparison: Comparison::Swapped, ..event });
+        }
         self.open.front().map(|event| event.consumer.clone())
     }
 
@@ -89,12 +106,18 @@ impl Pass {
         consumer: &str,
         decide: &dyn Fn(&Lost) -> Option<Decision>,
     ) -> (Vec<Lost>, Vec<Redo>) {
-        let (mut events, mut request) = (Vec::new(), Vec::<Redo>::new());
+        let (mut events, mut request) = (Vec::<Lost>::new(), Vec::<Redo>::new());
         while has_room(request.iter().map(Redo::bytes))
             && self.open.front().is_some_and(|event| event.consumer == consumer)
+            && !self.waiting.is_due_before(self.open.front())
             && let Some(mut event) = self.open.pop_front()
         {
             self.waiting.find_holder(&mut event);
+            // The answer to this request decides whether it must wait.
+            if events.iter().any(|asked| event.cause == Some(asked.place)) {
+                self.open.push_front(event);
+                break;
+            }
             let decision = decide(&event);
             // This decision writes no item, so its place does not matter.
             let is_done = decision.as_ref().is_some_and(|decision| decision.is_done);
@@ -104,7 +127,7 @@ impl Pass {
                 continue;
             }
             let is_ready = |later: &Lost| later.is_ready(decide(later));
-            let is_free = |reader: &Lost| !self.waiting.concerns(reader);
+            let is_free = |reader: &Lost| self.waiting.allows_early(reader);
             if !is_done && let Some(reader) = early_reader(&event, &self.open, is_ready, is_free) {
                 // The events of this request must be done first.
                 if events.is_empty() {
@@ -139,36 +162,36 @@ impl Pass {
                     self.open.insert(position, event);
                     continue;
                 }
-                (Some(Answer { error, is_outage, wait, is_overtaken, items, reads, has_other_reads, .. }), None) => {
-                    // A handler that fails does not say what it would write.
-                    let has_failed = items.is_empty() && wait != Some(Wait::Differs);
-                    let items = if has_failed { event.answer.items.clone() } else { items };
-                    // An item that it no longer writes can be the one whose condition is false.
-                    let dropped = event.answer.items.iter().filter(|old| !items.contains(old)).map(|old| old.as_read());
-                    let reads = Vec::from_iter(BTreeSet::from_iter(dropped.chain(event.answer.reads).chain(reads)));
-                    event.answer =
-                        Answer { error, is_outage, wait, is_overtaken, items, reads, has_other_reads, ..event.answer }
-                }
+                (Some(answer), None) => event.note_failure(answer),
                 (None, None) => event.answer.error = Some("the consumer has not answered for it".to_owned()),
             }
             if event.answer.wait.is_none() && event.retries < RETRIES_IN_PLACE {
                 event.retries += 1;
                 self.open.push_front(event);
-            } else if self.is_swapped(&event) {
-                self.open.push_front(Lost { comparison: Comparison::Swapped, ..event });
             } else {
-                self.waiting.add(event);
+                self.set_aside(event);
             }
         }
     }
 
-    /// Returns whether an event waits only because a neighbour has changed what it reads, which no later try can undo.
-    fn is_swapped(&self, event: &Lost) -> bool {
-        event.answer.has_other_reads
+    /// Lets an event wait, unless a swap explains its result and nobody can gain from a search for the first order.
+    fn set_aside(&mut self, event: Lost) {
+        let is_swapped = event.answer.has_same_changes
             && matches!(event.comparison, Comparison::Usual)
-            && self.open.front().is_none_or(|next| next.place > event.place)
-            && !self.waiting.concerns(event)
-            && explains_other_reads(event, &self.done, &self.open)
+            && self.waiting.concerning(&event).all(|other| other.may_be_swapped_near(&event))
+            && self.done.explains_other_reads(&event, &self.open);
+        let is_in_the_way = || {
+            let mut open = self.open.iter().take(MAX_COMPARED);
+            self.waiting.concerning(&event).next().is_some()
+                || open.any(|other| other.place < event.place || other.needs_first_order_with(&event))
+        };
+        if !is_swapped {
+            self.waiting.add(event);
+        } else if is_in_the_way() {
+            self.waiting.postpone(event);
+        } else {
+            self.open.push_front(Lost { comparison: Comparison::Swapped, ..event });
+        }
     }
 
     /// Removes the next event that gets an early try before `writer`, and returns it with its request.
@@ -186,7 +209,11 @@ impl Pass {
         let is_written_now = redone.is_some() || !event.answer.has_row;
         event.turn = is_written_now.then_some(self.done.len());
         event.answer = Answer { error: None, wait: None, items, redone, ..event.answer };
-        self.waiting.take_passed(&event).into_iter().for_each(|passed| self.open.push_front(passed));
-        self.done.insert(event.place, event);
+        let later = self.waiting.take_released(&event);
+        for again in later.into_iter().chain(self.waiting.take_passed(&event)) {
+            let position = self.open.iter().take_while(|other| other.place < again.place).count();
+            self.open.insert(position, again);
+        }
+        self.done.add(event);
     }
 }

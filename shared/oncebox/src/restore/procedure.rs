@@ -120,23 +120,28 @@ impl Restore {
         // Events with the same time have the same order in every command, also if some are redone by now.
         all.sort_by_key(|event| (event.answer.first_at, event.answer.sequence, event.place));
         follow_sequences(&mut all);
-        let mut written: BTreeMap<String, BTreeSet<Written>> = BTreeMap::new();
+        // Each write of an aggregate, with the position in `committed` of the latest event that has made it.
+        let mut written: BTreeMap<String, BTreeMap<(Written, bool), Option<usize>>> = BTreeMap::new();
         for (place, mut event) in all.into_iter().enumerate().rev() {
+            let written = written.entry(event.entity()).or_default();
             if event.answer.is_committed {
-                // An early try may pass additions, which an interrupted command leaves to the next one.
-                let items = event
-                    .answer
-                    .items
-                    .iter()
-                    .map(|write| if event.is_checked(*write) { write.as_addition() } else { *write });
-                written.entry(event.entity()).or_default().extend(items);
+                for write in &event.answer.items {
+                    written.entry((*write, event.is_checked(*write))).or_insert(Some(self.committed.len()));
+                }
                 self.committed.push(Lost { place, ..event });
             } else {
-                event.passed_by = vec![written.get(&event.entity()).into_iter().flatten().copied().collect()];
+                // An interrupted command can leave an event that it has rightly passed to the next one.
+                let overtakes = |(&(write, is_checked), later): (&(Written, bool), &Option<usize>)| {
+                    let later = later.and_then(|position| self.committed.get(position));
+                    let has_followed = later.is_some_and(|later| event.has_followed(later, write));
+                    (!has_followed).then(|| if is_checked { write.as_addition() } else { write })
+                };
+                event.passed_by = vec![written.iter().filter_map(overtakes).collect()];
                 // The operator has written its items before this run.
                 let can_be_corrected = !event.is_left_out && event.answer.wait != Some(Wait::Edge);
                 if can_be_corrected && decide(&event).is_some_and(|decision| decision.is_done) {
-                    written.entry(event.entity()).or_default().extend(Written::or_any(&event.answer.items));
+                    written
+                        .extend(Written::or_any(&event.answer.items).into_iter().map(|write| ((write, false), None)));
                 }
                 self.events.push(Lost { place, ..event });
             }

@@ -30,6 +30,8 @@ pub(super) struct Waiting {
     aside: BTreeMap<usize, Lost>,
     /// The places of the events in `aside` that can hold back those with a link.
     holders: BTreeMap<Link, BTreeSet<usize>>,
+    /// The places of the swapped events in `aside`, which wait only as long as their neighbours can find the first order.
+    postponed: BTreeSet<usize>,
     /// The first place at which an event waits for the operator. Later events can fail for lack of it, whatever the clocks say.
     first_question: Option<usize>,
 }
@@ -78,9 +80,56 @@ impl Waiting {
         self.passed_by(event).next().is_some()
     }
 
-    /// Returns whether an earlier event waits that has the aggregate of this one, or may use its items.
-    pub(super) fn concerns(&self, event: &Lost) -> bool {
-        self.linked(event).chain(self.interfering(event)).next().is_some()
+    /// Returns the causes of the earlier waiting events that have the aggregate of this one, or may use its items.
+    pub(super) fn concerning(&self, event: &Lost) -> impl Iterator<Item = &Lost> {
+        self.linked(event).chain(self.interfering(event)).map(|earlier| self.cause_of(earlier))
+    }
+
+    /// Returns whether a reader may have an early try. It passes only swapped neighbours, and none that uses its items.
+    pub(super) fn allows_early(&self, reader: &Lost) -> bool {
+        self.interfering(reader).next().is_none()
+            && self.concerning(reader).all(|cause| cause.may_be_swapped_near(reader))
+    }
+
+    pub(super) fn postpone(&mut self, event: Lost) {
+        self.postponed.insert(event.place);
+        self.add(event);
+    }
+
+    /// Returns whether a postponed event must be committed before `next`, or before the end of the pass.
+    pub(super) fn is_due_before(&self, next: Option<&Lost>) -> bool {
+        let Some(next) = next else { return !self.postponed.is_empty() };
+        let mut earlier = self.postponed.range(..next.place).filter_map(|place| self.aside.get(place));
+        earlier.any(|event| !next.is_concurrent(event) || next.passes_for_good(event))
+    }
+
+    /// Removes the oldest postponed event.
+    pub(super) fn take_postponed(&mut self) -> Option<Lost> {
+        let event = self.remove(*self.postponed.first()?)?;
+        Some(Lost { excused: event.passed_in_this_run, ..event })
+    }
+
+    /// Removes the later events that have waited behind `done`, or have read an item without its write.
+    pub(super) fn take_released(&mut self, done: &Lost) -> Vec<Lost> {
+        let mut places = Vec::new();
+        for (place, later) in self.aside.range_mut(done.place..).filter(|(_, later)| !later.needs_operator()) {
+            if later.cause == Some(done.place) {
+                places.push(*place);
+            } else if later.behind.is_none() && later.answer.reads_differ && later.reads_from(done) {
+                later.excused = later.passed_in_this_run;
+                places.push(*place);
+            }
+        }
+        places.into_iter().rev().filter_map(|place| self.remove(place)).collect()
+    }
+
+    fn remove(&mut self, place: usize) -> Option<Lost> {
+        self.postponed.remove(&place);
+        let event = self.aside.remove(&place)?;
+        for link in event.links() {
+            self.holders.entry(link).or_default().remove(&place);
+        }
+        Some(event)
     }
 
     /// Removes the events that `done` has passed and that another try can finish, the latest first.
@@ -91,7 +140,8 @@ impl Waiting {
             let Some(passed) = self.aside.get_mut(&place) else { continue };
             let is_same_entity = passed.entity() == done.entity();
             if is_same_entity {
-                passed.passed_by.push(done.answer.items.clone());
+                let writes = done.answer.items.iter().copied().filter(|write| !passed.has_followed(done, *write));
+                passed.passed_by.push(Vec::from_iter(writes));
                 passed.passed_in_this_run += 1;
             }
             if passed.behind.is_some() || passed.needs_operator() {
@@ -100,11 +150,7 @@ impl Waiting {
             // Only the first order makes a result fit its receipt again. A failure can also end by chance.
             let differs = passed.answer.wait == Some(Wait::Differs);
             passed.excused = if differs { passed.passed_in_this_run } else { is_same_entity.into() };
-            let Some(passed) = self.aside.remove(&place) else { continue };
-            for link in passed.links() {
-                self.holders.entry(link).or_default().remove(&place);
-            }
-            taken.push(passed);
+            taken.extend(self.remove(place));
         }
         taken
     }
@@ -162,7 +208,8 @@ impl Waiting {
         // The write that a swapped reader lacks also passes the events that wait behind that reader.
         let linked = linked.map(|earlier| {
             let cause = self.cause_of(earlier);
-            let is_needed = cause.answer.has_other_reads && cause.shares_item(event, &[]);
+            let may_be_swapped = cause.answer.has_same_changes || cause.may_be_swapped_near(event);
+            let is_needed = may_be_swapped && cause.shares_item(event, &[]);
             if is_needed && !earlier.shares_queue(event) && !earlier.needs_operator() { cause } else { earlier }
         });
         let holder = linked.chain(self.interfering(event)).find(|earlier| self.holds_back(earlier, event));

@@ -1,0 +1,119 @@
+//! Decides whether a swap explains why a handler reads other values than before, although it makes the same changes.
+//!
+//! No decision could undo a swap, so such an event is committed and listed. Otherwise another writer has changed the item, and the
+//! event waits.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::lost::{Lost, MAX_COMPARED};
+use crate::inbox::Written;
+
+/// The events that have written to the restored tables.
+#[derive(Default)]
+pub(super) struct Done {
+    by_place: BTreeMap<usize, Lost>,
+    /// The place of the last event that has made each write without finding the item as before.
+    unchecked: BTreeMap<Written, usize>,
+    /// The items for which two such writes have raced. Their values can differ from then on.
+    raced: BTreeSet<Written>,
+}
+
+impl Done {
+    pub(super) fn new(mut events: Vec<Lost>) -> Self {
+        let mut done = Self::default();
+        events.sort_by_key(|event| event.place);
+        events.into_iter().for_each(|event| done.add(event));
+        done
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.by_place.len()
+    }
+
+    /// Returns the events in their order.
+    pub(super) fn into_events(self) -> Vec<Lost> {
+        self.by_place.into_values().collect()
+    }
+
+    pub(super) fn add(&mut self, event: Lost) {
+        for write in event.answer.items.iter().filter(|write| write.item().is_some() && !event.is_checked(**write)) {
+            let rivals =
+                [write.as_read(), write.as_addition()].into_iter().filter(|other| other.conflicts_with_any(&[*write]));
+            let mut rivals = rivals.filter_map(|other| self.by_place.get(self.unchecked.get(&other)?));
+            if rivals.any(|rival| rival.has_raced(&event)) {
+                self.raced.extend([write.as_read(), write.of_any_item()]);
+            }
+            self.unchecked.insert(*write, event.place);
+        }
+        self.by_place.insert(event.place, event);
+    }
+
+    /// Returns whether a swap can be the reason why this event reads other values, and waiting is unlikely to correct it.
+    pub(super) fn explains_other_reads(&self, event: &Lost, open: &VecDeque<Lost>) -> bool {
+        let earlier = self.by_place.range(..event.place).rev().take(MAX_COMPARED).map(|(_, other)| other);
+        let later = self.by_place.range(event.place..).take(MAX_COMPARED).map(|(_, other)| other);
+        if later.clone().any(|other| event.could_undo(other)) {
+            return false;
+        }
+        let is_neighbour = |other: &&Lost| event.reads_from(other) && event.overlaps(other);
+        let done = Vec::from_iter(earlier.chain(later).filter(is_neighbour));
+        let open = Vec::from_iter(open.iter().take(MAX_COMPARED).filter(is_neighbour));
+        let [raced_done, raced_open] =
+            [&done, &open].map(|all| all.iter().filter(|other| other.has_raced(event)).count());
+        let is_last_chance = open.iter().any(|other| other.has_raced(event) && other.passes_for_good(event));
+        match (raced_done, raced_open) {
+            // Its only rival can still go first.
+            (0, 1) => false,
+            (0, 2..) if is_last_chance => true,
+            (1, 1..) | (2.., _) => true,
+            _ if event.answer.reads.iter().any(|read| self.raced.contains(read)) => true,
+            // It was tried before and after its only neighbour.
+            _ if done.iter().chain(&open).all(|other| event.tried_before == Some(other.place)) => false,
+            _ => done.iter().any(|other| other.can_excuse(event)),
+        }
+    }
+}
+
+impl Lost {
+    /// Returns whether this event stores or decides something else, unless it keeps its first order with the writer.
+    pub(super) fn needs_first_order_with(&self, writer: &Self) -> bool {
+        self.answer.has_data && !self.answer.has_same_changes && self.reads_from(writer) && self.has_raced(writer)
+    }
+
+    /// Returns whether this event would write an item of the earlier one, without noticing that it has the wrong place.
+    pub(super) fn passes_for_good(&self, earlier: &Self) -> bool {
+        let would_notice = self.answer.has_data && self.reads_from(earlier);
+        !would_notice && self.answer.items.iter().any(|write| write.conflicts_with_any(&earlier.answer.items))
+    }
+
+    /// Returns whether a write with a later receipt has really preceded this reader, because it has found its item as before.
+    pub(super) fn has_followed(&self, later: &Self, write: Written) -> bool {
+        later.is_checked(write) && self.answer.has_data && self.answer.began_at.is_some() && self.has_raced(later)
+    }
+
+    /// Returns whether this event may wait only because those around the other one have the wrong order.
+    pub(super) fn may_be_swapped_near(&self, other: &Self) -> bool {
+        self.answer.reads_differ && !self.needs_operator() && self.is_concurrent(other)
+    }
+
+    fn has_raced(&self, other: &Self) -> bool {
+        self.is_concurrent(other) && !self.shares_queue(other)
+    }
+
+    /// Returns whether this event, whose changes are the same as before, could undo a write of a later one that is done.
+    fn could_undo(&self, later: &Self) -> bool {
+        let is_kept = |write: &Written| write.commutes() && self.answer.reads.contains(&write.as_read());
+        let mut writes = later.answer.items.iter().filter(|write| !later.is_checked(**write) && !is_kept(write));
+        // The order of a race is a guess either way. It counts only if this event sets what its own aggregate has written.
+        let counts = |own: &Written| !self.has_raced(later) || (!own.commutes() && self.entity() == later.entity());
+        writes.any(|write| self.answer.items.iter().any(|own| own.conflicts_with_any(&[*write]) && counts(own)))
+    }
+
+    /// Returns whether this done event can have been in the wrong place unnoticed. One that has needed an excuse itself
+    /// must not excuse the next.
+    fn can_excuse(&self, reader: &Self) -> bool {
+        let differs = self.answer.redone.as_ref().is_some_and(|redone| redone.difference.is_some());
+        let is_unchecked = |write: &Written| write.conflicts_with_any(&reader.answer.reads) && !self.is_checked(*write);
+        !(differs && self.answer.has_data) && self.answer.items.iter().any(is_unchecked)
+    }
+}

@@ -1,0 +1,136 @@
+//! Handlers that use one counter in many ways.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use aws_sdk_dynamodb::types::AttributeValue;
+use futures::future::Either;
+use oncebox::consumer::HandlerError;
+use oncebox::dynamodb::Table;
+use oncebox::effect::{Change, Effects, Insert, OnConditionFailed, Reads};
+use oncebox::event::Message;
+use oncebox::http::{HttpCall, Request};
+use oncebox::restore::Doubt;
+use oncebox_testing::{item, number, text};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::shop::{Backup, DAY, Shop, event, wait};
+
+#[derive(Serialize, Deserialize)]
+struct Told {
+    id: String,
+    value: Value,
+}
+oncebox::event!(Told = "Told", aggregate "Note", id id);
+
+#[derive(Deserialize)]
+struct Stock {
+    n: i64,
+}
+
+fn told(value: impl Serialize) -> Told {
+    Told { id: "n".into(), value: json!(value) }
+}
+
+fn data() -> Table {
+    Table::new("data", ["id"])
+}
+
+async fn stock(reads: &Reads) -> Result<i64, HandlerError> {
+    Ok(reads.get_item::<Stock>(&data(), "stock").await?.map_or(0, |stock| stock.n))
+}
+
+pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, HandlerError> {
+    let (effects, shared, own) = (Effects::new(), data().item("stock"), data().item(step.id()));
+    let (name, amount) = (step["name"].as_str().unwrap(), step["amount"].as_i64().unwrap());
+    let seen = if ["add", "set", "debit", "draw", "list"].contains(&name) { 0 } else { stock(&reads).await? };
+    Ok(match name {
+        "add" => effects.apply(shared.add("n", amount)),
+        "set" => effects.apply(shared.set("n", amount)),
+        "debit" => effects.apply(shared.subtract("n", amount).leaving_at_least(0)),
+        "draw" => effects.apply(own.set("n", fastrand::u32(..))),
+        "list" => effects.apply(own.add("n", 1)).emit(told(HashSet::<u8>::from_iter(0..30))),
+        "take" => effects.apply(shared.subtract("n", amount)).emit(told(seen)),
+        "scale" => effects.apply(shared.set("n", seen * amount)).emit(told(seen)),
+        "raise" => effects.apply(shared.set("n", seen + amount)).emit(told(seen)),
+        "count" => effects.apply(shared.set("n", seen + amount)),
+        "number" => effects.apply(shared.set("n", seen + 1)).apply(own.set("n", seen)).emit(told(seen)),
+        "quote" => effects.apply(own.set("n", seen)).emit(told(seen)),
+        "put" => effects.apply(data().put(json!({"id": "stock", "n": seen + amount}))).emit(told(seen)),
+        "pick" => effects.apply(data().item(if seen > 10 { "3" } else { "other" }).set("n", 7)),
+        "untag" => effects.apply(shared.remove("tags")),
+        "close" => effects.apply(shared.delete()),
+        "copy" => effects.apply(own.set("n", seen)),
+        _ => {
+            wait(Duration::from_secs(amount.unsigned_abs())).await;
+            effects.apply(own.set("n", seen)).emit(told(seen))
+        }
+    })
+}
+
+async fn insert(step: Message<Value>) -> Result<Insert, HandlerError> {
+    Ok(Insert::once("data", ["id"], item([("id", text(step.id())), ("n", number(fastrand::u32(..)))])))
+}
+
+async fn tag(_: Message<Value>) -> Result<Change, HandlerError> {
+    Ok(Change::once("data", item([("id", text("stock"))])).add("tags", AttributeValue::Ss(vec!["new".into()])))
+}
+
+pub(super) async fn sell(_: Message<Value>) -> Result<Change, HandlerError> {
+    let change = Change::once("data", item([("id", text("stock"))])).add("n", number(-12));
+    Ok(change.only_if("n >= :needed", [(":needed", number(12))], OnConditionFailed::Stale))
+}
+
+/// Calls the provider if the stock allows the change, and then makes it.
+async fn pay(step: Message<Value>, reads: Reads) -> Result<Either<Effects, HttpCall>, HandlerError> {
+    let amount = step["amount"].as_i64().unwrap();
+    if stock(&reads).await? < amount {
+        return Ok(Either::Left(Effects::new()));
+    }
+    let call = HttpCall::idempotent(Request::post("/capture").json(&json!({"account": step.id()}))?, DAY);
+    let book = move |_, _| std::future::ready(Ok(Effects::new().apply(data().item("stock").subtract("n", amount))));
+    Ok(Either::Right(call.then(book)))
+}
+
+/// Returns an event of an aggregate of its own, for a step such as `add 5`.
+pub(super) fn body(id: usize, step: &str) -> String {
+    let (name, amount) = step.split_once(' ').unwrap_or((step, "0"));
+    let kind = if ["insert", "sell", "tag", "pay"].contains(&name) { name } else { "Step" };
+    let data = json!({"name": name, "amount": amount.parse::<i64>().unwrap()});
+    let mut event: Value = event(kind, &id.to_string(), data).parse().unwrap();
+    event["subject"] = json!(id.to_string());
+    event.to_string()
+}
+
+pub(super) async fn shop() -> (Shop, Backup) {
+    let mut shop = Shop::new();
+    shop.configure =
+        |builder| builder.on_type("Step", step).on_type("insert", insert).on_type("tag", tag).on_type("pay", pay);
+    shop.set("stock", 10);
+    let backup = shop.backup().await;
+    (shop, backup)
+}
+
+pub(super) async fn send(shop: &mut Shop, steps: &[&str]) {
+    for step in steps {
+        assert_eq!(shop.send_body(body(shop.kept.len(), step)).await, "applied");
+    }
+}
+
+/// Runs the command, which must need no decision, and returns the events that it names.
+pub(super) async fn redo(shop: &Shop) -> Vec<(usize, Doubt)> {
+    let mut restore = shop.find().await;
+    let left = restore.redo(shop, |_| None).await.unwrap();
+    assert!(left.is_empty(), "{left:?}\n{:?}", shop.kept);
+    restore.doubts().into_iter().map(|(event, doubt)| (event.answer.id.parse().unwrap(), doubt)).collect()
+}
+
+/// Restores the backup, expects the same items again, and returns the events that the command names.
+pub(super) async fn restore_same(shop: &mut Shop, backup: &Backup) -> Vec<(usize, Doubt)> {
+    let before = (shop.memory.items("data"), shop.sent());
+    shop.restore(backup).await;
+    let named = redo(shop).await;
+    assert_eq!((shop.memory.items("data"), shop.sent()), before, "{:?}", shop.kept);
+    named
+}

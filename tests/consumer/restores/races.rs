@@ -1,0 +1,143 @@
+//! Many events on one item within milliseconds, whose receipts are mixed.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use oncebox::restore::{Answers, Consumers, Doubt, Request, Wait};
+use oncebox_testing::SqsBatch;
+use serde_json::{Value, json};
+
+use super::counter::{body, redo, restore_same, send, shop};
+use super::shop::{Shop, wait};
+use super::waiting;
+
+/// Commits steps 3 ms apart. Each has an aggregate, and the milliseconds by which its receipt is off.
+async fn race(shop: &mut Shop, steps: &[(u8, &str, i64)]) {
+    for (aggregate, step, error) in steps {
+        let id = shop.kept.len();
+        let mut event: Value = body(id, step).parse().unwrap();
+        event["subject"] = json!(aggregate.to_string());
+        shop.kept.push(event.to_string());
+        assert_eq!(shop.deliver(&shop.kept[id], 1).await, "applied");
+        shop.shift_receipt_by_millis(&id.to_string(), *error);
+        wait(Duration::from_millis(3)).await;
+    }
+}
+
+/// A command that dies when it gets the answer with this number.
+struct Interrupted<'a>(&'a Shop, Cell<u32>);
+
+impl Consumers for Interrupted<'_> {
+    type Error = String;
+
+    async fn ask(&self, consumer: &str, request: &Request) -> Answers {
+        let answers = self.0.ask(consumer, request).await;
+        if self.1.replace(self.1.get() - 1) == 1 { Err("interrupted".to_owned()) } else { answers }
+    }
+}
+
+/// Restores a random mix of these steps without a decision. Returns whether the items are the same, and the named events.
+async fn restore_mix(names: &[&str], seed: u64) -> (bool, Vec<(usize, Doubt)>) {
+    let ((mut shop, backup), mut random) = (shop().await, fastrand::Rng::with_seed(seed));
+    shop.is_fifo = seed % 2 == 1;
+    for _ in 0..24 {
+        let step = format!("{} {}", random.choice(names).unwrap(), random.u16(1..1000));
+        race(&mut shop, &[(random.u8(..4), &step, random.i64(-20..=20))]).await;
+    }
+    let (items, sent) = (shop.memory.items("data"), shop.sent());
+    shop.restore(&backup).await;
+    for _ in 0..seed % 3 {
+        let command = Interrupted(&shop, random.u32(1..20).into());
+        assert!(shop.find().await.run(&command, |_| None).await.unwrap_or_default().is_empty(), "{names:?} {seed}");
+    }
+    let named = redo(&shop).await;
+    assert_eq!(shop.sent(), sent);
+    (shop.memory.items("data") == items, named)
+}
+
+#[tokio::test(start_paused = true)]
+async fn changes_of_a_busy_counter_need_no_decision() {
+    for seed in 0..6 {
+        for names in [&["take", "count"][..], &["take", "raise", "add", "count"]] {
+            assert!(restore_mix(names, seed).await.0, "{names:?} {seed}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_counter_that_is_also_set_is_right_or_named() {
+    for seed in 0..6 {
+        for names in [["take", "set"], ["raise", "set"]] {
+            let (is_same, named) = restore_mix(&names, seed).await;
+            assert!(is_same || !named.is_empty(), "{names:?} {seed}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_event_gets_its_first_number_from_a_busy_counter() {
+    for seed in 0..6 {
+        for names in [&["number"][..], &["number", "raise"]] {
+            assert!(restore_mix(names, seed).await.0, "{names:?} {seed}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_finds_its_price_behind_many_newer_ones() {
+    for is_fifo in [false, true] {
+        let (mut shop, backup) = shop().await;
+        shop.is_fifo = is_fifo;
+        race(&mut shop, &[(0, "quote", 100)]).await;
+        for price in 20..40 {
+            race(&mut shop, &[(1, &format!("set {price}"), 0)]).await;
+        }
+        assert_eq!(restore_same(&mut shop, &backup).await, []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_goes_first_although_another_of_its_aggregate_waits() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(0, "quote", 20), (1, "set 99", 0), (0, "quote", -20)]).await;
+    assert_eq!(restore_same(&mut shop, &backup).await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_rival_of_a_reader_goes_first() {
+    let (mut shop, backup) = shop().await;
+    send(&mut shop, &["add 1"]).await;
+    race(&mut shop, &[(1, "set 99", 20), (2, "take 1", 0)]).await;
+    assert_eq!(restore_same(&mut shop, &backup).await, [(2, Doubt::OtherOrder)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_after_a_race_only_a_reader_with_other_writes_waits() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(0, "set 20", 20), (1, "set 30", 0)]).await;
+    wait(Duration::from_hours(1)).await;
+    send(&mut shop, &["take 1", "quote"]).await;
+    shop.restore(&backup).await;
+    assert_eq!(shop.redo().await, waiting([("3", Some(Wait::Differs))]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_swapped_reader_brings_back_what_a_call_needs() {
+    let (mut shop, backup) = shop().await;
+    shop.kept = vec![body(0, "pay 8"), body(1, "pay 8")];
+    let batch = SqsBatch::standard("shop").record("0", &shop.kept[0]).record("1", &shop.kept[1]);
+    shop.consumer().process(&batch.to_json(), shop.deadline()).await.unwrap();
+    assert_eq!(shop.n("stock"), -6);
+    race(&mut shop, &[(2, "raise 7", 5)]).await;
+    assert_eq!(restore_same(&mut shop, &backup).await, [(1, Doubt::OtherOrder), (2, Doubt::OtherWrites)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_number_that_another_writer_has_taken_stops_a_race() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(0, "number", 9), (1, "number", 0)]).await;
+    shop.set("stock", 13);
+    race(&mut shop, &[(2, "number", 9), (3, "number", 0)]).await;
+    shop.restore(&backup).await;
+    assert_eq!((shop.redo().await.len(), shop.n("stock")), (2, 12));
+}
