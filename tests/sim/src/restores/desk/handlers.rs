@@ -8,6 +8,7 @@
 //! | `shipping` | `Shipped` | The status, the time, and for one order a drawn number. It also takes one from the stock, which all orders share. |
 //! | `shipping` | `Counted` | The stock, after all orders and as another aggregate. |
 //! | both | [`RUSH`] | Additions to one shelf, at nearly the same time. `Took` emits what it has read there, and `Copied` stores it. |
+//! | `payments` | `Numbered` | In the same rush, the next number of a counter, which it also emits. |
 //!
 //! A handler also counts its event in the order, and in an item of its own, so that a backup can have half of a commit.
 
@@ -36,7 +37,7 @@ pub(super) const INVOICE: &str = "invoice";
 pub(super) const OF_API: [&str; 2] = ["Opened", "Noted"];
 
 /// The steps that clocks can swap.
-pub(super) const RUSH: [&str; 3] = ["Filled", "Took", "Copied"];
+pub(super) const RUSH: [&str; 4] = ["Filled", "Took", "Copied", "Numbered"];
 /// The attribute with a value that a handler has drawn or read, and does not emit.
 pub(super) const UNTOLD: &str = "untold";
 
@@ -66,7 +67,7 @@ impl Step {
 
     pub(super) fn consumer(&self) -> Option<&'static str> {
         match self.name.as_str() {
-            "Opened" | "Paid" | "Filled" => Some(CONSUMERS[0]),
+            "Opened" | "Paid" | "Filled" | "Numbered" => Some(CONSUMERS[0]),
             "Shipped" | "Counted" | "Took" | "Copied" => Some(CONSUMERS[1]),
             _ => None,
         }
@@ -110,9 +111,9 @@ pub(super) fn consumer(desk: &Arc<Desk>, database: &Database, name: &str) -> Con
     .unwrap()
 }
 
-async fn on_shelf(reads: &Reads) -> Result<i64, HandlerError> {
-    let shelf: Option<serde_json::Value> = reads.get_item(&Table::new(TABLE, ["id"]), "shelf").await?;
-    Ok(shelf.and_then(|shelf| shelf["n"].as_i64()).unwrap_or_default())
+async fn count(reads: &Reads, id: &str) -> Result<i64, HandlerError> {
+    let item: Option<serde_json::Value> = reads.get_item(&Table::new(TABLE, ["id"]), id).await?;
+    Ok(item.and_then(|item| item["n"].as_i64()).unwrap_or_default())
 }
 
 async fn handle(desk: Arc<Desk>, step: Message<Step>, reads: Reads) -> Result<Effects, HandlerError> {
@@ -120,7 +121,7 @@ async fn handle(desk: Arc<Desk>, step: Message<Step>, reads: Reads) -> Result<Ef
     let effects = Effects::new().apply(Table::new(TABLE, ["id"]).item(step.item_id()).add("n", 1));
     let write = order(&step).add(&step.counter(), 1);
     let write = if step.item_id() == "o5/Shipped" { write.set(UNTOLD, fastrand::u64(..)) } else { write };
-    let [stock, shelf] = ["stock", "shelf"].map(|id| Table::new(TABLE, ["id"]).item(id));
+    let [stock, shelf, tickets] = ["stock", "shelf", "tickets"].map(|id| Table::new(TABLE, ["id"]).item(id));
     Ok(match step.name.as_str() {
         "Opened" => {
             let deadline = step.now() + Duration::from_hours(24);
@@ -137,8 +138,18 @@ async fn handle(desk: Arc<Desk>, step: Message<Step>, reads: Reads) -> Result<Ef
         }
         "Paid" => effects.apply(write.set("status", "paid")),
         "Filled" => effects.apply(shelf.add("n", number)),
-        "Took" => effects.apply(shelf.subtract("n", 1)).emit(Step::new(&step.order, "Left", on_shelf(&reads).await?)),
-        "Copied" => effects.apply(write.set(UNTOLD, on_shelf(&reads).await?)),
+        "Took" => {
+            effects.apply(shelf.subtract("n", 1)).emit(Step::new(&step.order, "Left", count(&reads, "shelf").await?))
+        }
+        "Copied" => effects.apply(write.set(UNTOLD, count(&reads, "shelf").await?)),
+        "Numbered" => {
+            let next = count(&reads, "tickets").await? + 1;
+            effects.apply(tickets.set("n", next)).apply(write.set("ticket", next)).emit(Step::new(
+                &step.order,
+                "Ticket",
+                next,
+            ))
+        }
         "Counted" => effects.apply(stock.set("n", 100)),
         _ => effects
             .apply(write.set("status", "shipped").set("shipped_at", step.now().to_string()))

@@ -67,7 +67,8 @@ pub(crate) async fn restore(plan: &Plan) -> Vec<Finding> {
     // No backup has this count, so its redo must follow that of every order.
     sleep(Duration::from_millis(2 * BUSY)).await;
     desk.take(&Step::new("s1", "Counted", "")).await;
-    futures::future::join_all((1..=ORDERS).map(|number| desk.rush(format!("r{number}")))).await;
+    let within = if fastrand::bool() { 8_000 } else { 80 };
+    futures::future::join_all((1..=2 * ORDERS).map(|number| desk.rush(format!("r{number}"), within))).await;
     sleep(UNTIL_QUIET).await;
     let (expected, sent) = (desk.items(), desk.sent());
 
@@ -111,9 +112,9 @@ impl Desk {
         }
     }
 
-    /// Takes one step within a few seconds, so that its receipt can have the wrong place among others.
-    async fn rush(self: &Arc<Self>, order: String) {
-        pause(0..8_000).await;
+    /// Takes one step within these milliseconds, so that its receipt can have the wrong place among others.
+    async fn rush(self: &Arc<Self>, order: String, within: u64) {
+        pause(0..within).await;
         self.take(&Step::new(&order, fastrand::choice(handlers::RUSH).unwrap(), "")).await;
     }
 
