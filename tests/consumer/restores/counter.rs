@@ -1,5 +1,6 @@
 //! Handlers that use one counter in many ways.
 
+use std::cell::Cell;
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -29,6 +30,11 @@ struct Stock {
     n: i64,
 }
 
+thread_local! {
+    /// The id of an event, and how often its handler will fail.
+    pub(super) static FAILURES: Cell<(&'static str, u32)> = const { Cell::new(("", 0)) };
+}
+
 fn told(value: impl Serialize) -> Told {
     Told { id: "n".into(), value: json!(value) }
 }
@@ -42,9 +48,15 @@ async fn stock(reads: &Reads) -> Result<i64, HandlerError> {
 }
 
 pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, HandlerError> {
+    if let (id, left @ 1..) = FAILURES.get()
+        && id == step.id()
+    {
+        FAILURES.set((id, left - 1));
+        return Err(HandlerError::transient("not now"));
+    }
     let (effects, shared, own) = (Effects::new(), data().item("stock"), data().item(step.id()));
     let (name, amount) = (step["name"].as_str().unwrap(), step["amount"].as_i64().unwrap());
-    let seen = if ["add", "set", "debit", "draw", "list"].contains(&name) { 0 } else { stock(&reads).await? };
+    let seen = if ["add", "set", "debit", "draw", "list", "ship"].contains(&name) { 0 } else { stock(&reads).await? };
     Ok(match name {
         "add" => effects.apply(shared.add("n", amount)),
         "set" => effects.apply(shared.set("n", amount)),
@@ -57,6 +69,14 @@ pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, 
         "count" => effects.apply(shared.set("n", seen + amount)),
         "number" => effects.apply(shared.set("n", seen + 1)).apply(own.set("n", seen)).emit(told(seen)),
         "quote" => effects.apply(own.set("n", seen)).emit(told(seen)),
+        "mark" => effects.apply(shared.set("n", amount)).emit(told(amount)),
+        "ship" => effects.apply(data().item("order").set("n", 2)),
+        "confirm" => {
+            if amount > 0 {
+                reads.get_item::<Stock>(&data(), "order").await?;
+            }
+            effects.apply(data().item("order").set("n", 1)).emit(told(seen))
+        }
         "put" => effects.apply(data().put(json!({"id": "stock", "n": seen + amount}))).emit(told(seen)),
         "pick" => effects.apply(data().item(if seen > 10 { "3" } else { "other" }).set("n", 7)),
         "untag" => effects.apply(shared.remove("tags")),

@@ -7,9 +7,9 @@ use oncebox::restore::{Answers, Consumers, Doubt, Request, Wait};
 use oncebox_testing::SqsBatch;
 use serde_json::{Value, json};
 
-use super::counter::{body, redo, restore_same, send, shop};
+use super::counter::{FAILURES, body, redo, restore_same, send, shop};
 use super::shop::{Shop, wait};
-use super::waiting;
+use super::{lost, waiting};
 
 /// Commits steps 3 ms apart. Each has an aggregate, and the milliseconds by which its receipt is off.
 async fn race(shop: &mut Shop, steps: &[(u8, &str, i64)]) {
@@ -22,6 +22,15 @@ async fn race(shop: &mut Shop, steps: &[(u8, &str, i64)]) {
         shop.shift_receipt_by_millis(&id.to_string(), *error);
         wait(Duration::from_millis(3)).await;
     }
+}
+
+/// Runs the command while the redo of an event fails so often, and returns how many events wait.
+async fn redo_with_failures(shop: &Shop, id: &'static str, failures: u32) -> usize {
+    let restore = shop.find().await;
+    FAILURES.set((id, failures));
+    let left = restore.run(shop, |_| None).await.unwrap();
+    FAILURES.take();
+    left.len()
 }
 
 /// A command that dies when it gets the answer with this number.
@@ -113,12 +122,14 @@ async fn the_only_rival_of_a_reader_goes_first() {
 
 #[tokio::test(start_paused = true)]
 async fn long_after_a_race_only_a_reader_with_other_writes_waits() {
-    let (mut shop, backup) = shop().await;
-    race(&mut shop, &[(0, "set 20", 20), (1, "set 30", 0)]).await;
-    wait(Duration::from_hours(1)).await;
-    send(&mut shop, &["take 1", "quote"]).await;
-    shop.restore(&backup).await;
-    assert_eq!(shop.redo().await, waiting([("3", Some(Wait::Differs))]));
+    for reader in ["quote", "raise 1"] {
+        let (mut shop, backup) = shop().await;
+        race(&mut shop, &[(0, "set 20", 20), (1, "set 30", 0)]).await;
+        wait(Duration::from_hours(1)).await;
+        send(&mut shop, &["take 1", reader]).await;
+        shop.restore(&backup).await;
+        assert_eq!(shop.redo().await, waiting([("3", Some(Wait::Differs))]));
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -140,4 +151,75 @@ async fn a_number_that_another_writer_has_taken_stops_a_race() {
     race(&mut shop, &[(2, "number", 9), (3, "number", 0)]).await;
     shop.restore(&backup).await;
     assert_eq!((shop.redo().await.len(), shop.n("stock")), (2, 12));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_gets_its_price_late_does_not_undo_a_later_status() {
+    // The second one also reads the order, so it may have lacked the later status.
+    for (reader, decisions) in [("confirm", 0), ("confirm 1", 1)] {
+        let (mut shop, backup) = shop().await;
+        race(&mut shop, &[(0, "set 5", 2000), (1, reader, 0), (1, "ship", 1000)]).await;
+        shop.restore(&backup).await;
+        assert_eq!((shop.redo().await.len(), shop.n("order")), (decisions, 2), "{reader}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_passes_a_reader_that_lacks_a_failed_write() {
+    for ([reader, later], failures) in [(["confirm 1", "ship"], 3), (["raise 3", "add 7"], 3), (["number", "add 7"], 9)]
+    {
+        let (mut shop, backup) = shop().await;
+        race(&mut shop, &[(0, "add 5", 0), (1, reader, 0), (1, later, 0)]).await;
+        let items = shop.memory.items("data");
+        shop.restore(&backup).await;
+        redo_with_failures(&shop, "0", failures).await;
+        assert_eq!((redo(&shop).await, shop.memory.items("data")), (vec![], items), "{reader}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_had_changed_nothing_does_not_undo_a_later_one() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(0, "mark 10", 0), (0, "mark 20", 0)]).await;
+    shop.restore(&backup).await;
+    assert_eq!(redo_with_failures(&shop, "0", 20).await, 1);
+    assert_eq!((shop.redo().await, shop.n("stock")), (waiting([("0", Some(Wait::Differs))]), 20));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_event_is_named_if_its_sequence_moves_it_behind_another_queue() {
+    let (mut shop, backup) = shop().await;
+    shop.is_fifo = true;
+    race(&mut shop, &[(0, "ship", 15), (0, "set 1", 0), (1, "set 2", 0)]).await;
+    shop.restore(&backup).await;
+    assert_eq!(redo(&shop).await, [(1, Doubt::OtherOrder)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_gives_up_the_search_for_its_first_value() {
+    let (mut shop, backup) = shop().await;
+    shop.set("stock", 0);
+    race(&mut shop, &[(0, "quote", 0)]).await;
+    race(&mut shop, &[(1, "add 1", 0); 70]).await;
+    shop.restore(&backup).await;
+    assert_eq!((shop.redo().await.len(), shop.n("stock")), (7, 74));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_race_at_the_edge_needs_only_the_decision_that_it_is_lost() {
+    let (mut shop, _) = shop().await;
+    let backup = shop.backup_now();
+    shop.is_fifo = true;
+    race(&mut shop, &[(0, "number", 20), (1, "number", 0), (1, "number", 0)]).await;
+    shop.restore(&backup).await;
+    assert!(shop.find().await.run(&shop, |_| Some(lost())).await.unwrap().is_empty());
+    assert_eq!(["0", "1", "2"].map(|id| shop.n(id)), [10, 11, 12]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_waits_for_its_first_place_if_a_held_event_needs_that() {
+    let (mut shop, backup) = shop().await;
+    shop.is_fifo = true;
+    race(&mut shop, &[(0, "raise 2", 40), (1, "raise 3", 50), (2, "raise 5", 0), (2, "number", 0)]).await;
+    assert_eq!(restore_same(&mut shop, &backup).await, []);
 }

@@ -58,6 +58,9 @@ pub struct Redo {
     /// What later events of its aggregate have written already.
     #[serde(default)]
     pub(crate) passed_by: Vec<Written>,
+    /// Further such writes, which may have come first in truth.
+    #[serde(default)]
+    pub(crate) swapped_with: Vec<Written>,
     #[serde(default)]
     pub(crate) comparison: Comparison,
 }
@@ -119,7 +122,7 @@ pub struct Answer {
     /// Whether it waits, and its handler has not found what it read for its first commit.
     #[serde(default)]
     pub(crate) reads_differ: bool,
-    /// Whether it makes the same changes in spite of that, and only emits other data.
+    /// Whether it makes the same changes in spite of that, and only emits other data. Deployed consumers use the other name.
     #[serde(default, rename = "has_other_reads")]
     pub(crate) has_same_changes: bool,
     /// How its redo compares with its first commit.
@@ -221,7 +224,8 @@ impl RedoRequest<'_> {
     async fn redo(&self, events: &[Redo]) -> Answers {
         let database = &self.processor.committer.database;
         let mut answers = Vec::new();
-        for (at, Redo { message, position, decision, passed_by, comparison }) in events.iter().enumerate() {
+        for (at, Redo { message, position, decision, passed_by, swapped_with, comparison }) in events.iter().enumerate()
+        {
             let new_task = || {
                 let task = self.tasks(at, message).into_iter().find(|task| task.position.1 == *position);
                 task.ok_or("its decoder now finds other events in a message; repeat the command")
@@ -232,6 +236,7 @@ impl RedoRequest<'_> {
                 lock(&task.notes.after_restore).items = items;
             }
             lock(&task.notes.after_restore).passed_by.clone_from(passed_by);
+            lock(&task.notes.after_restore).swapped_with.clone_from(swapped_with);
             lock(&task.notes.after_restore).comparison.clone_from(comparison);
             let verdict = self.step(&task, RedoStep::Redo(decision)).await;
             // A call can need more time than the earlier events have left.

@@ -68,6 +68,8 @@ pub(crate) struct ReceiptNotes {
 pub(crate) struct RedoNotes {
     /// What later events of the aggregate have written to the restored tables already.
     pub(crate) passed_by: Vec<Written>,
+    /// Further such writes, which may have come first in truth.
+    pub(crate) swapped_with: Vec<Written>,
     pub(crate) comparison: Comparison,
     /// What the handler's last run would write.
     pub(crate) items: Vec<Written>,

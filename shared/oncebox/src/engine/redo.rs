@@ -8,11 +8,11 @@ use std::sync::atomic::Ordering;
 
 use jiff::Timestamp;
 
-use super::delivery::ReceiptNotes;
+use super::delivery::{ReceiptNotes, RedoNotes};
 use super::wait::{Comparison, Decision, Obstacle, Wait};
 use super::{Committer, Delivery, Verdict, id_reused};
 use crate::effect::Outgoing;
-use crate::inbox::{Difference, Loss, LostCommit, Receipt, Redone, TransactionFailure, whole_seconds};
+use crate::inbox::{Difference, Loss, LostCommit, Receipt, Redone, TransactionFailure, Written, whole_seconds};
 use crate::sync::lock;
 
 /// The lost commits that a receipt keeps, so that its row stays within one write unit.
@@ -98,13 +98,26 @@ impl Delivery<'_> {
         // If the row does not say that the event has had writes, only its first order shows that it needs none.
         let may_be_empty = old.is_none_or(|old| old.empty_redo) && self.decision.is_some();
         let is_superseded = self.notes.is_superseded.load(Ordering::Relaxed);
-        match old {
+        let other_result = match old {
             _ if self.decided().accepts => None,
             _ if receipt.no_writes && !may_be_empty && !is_superseded => Some(Obstacle::OtherResult),
             Some(old) => difference(old, receipt, &notes.comparison),
             None => receipt.sent.is_some().then_some(Obstacle::NoReceipt),
-        }
+        };
+        other_result.or_else(|| could_undo_neighbour(old?, receipt, &notes).then_some(Obstacle::Overtaken))
     }
+}
+
+/// Returns whether a redo sets an item that a neighbour has written, and nothing shows that this was their first order. The same
+/// emitted data does not show that, because it need not depend on this item.
+fn could_undo_neighbour(old: &Receipt, new: &Receipt, notes: &RedoNotes) -> bool {
+    let changes_number = matches!(notes.comparison, Comparison::Swapped) && new.changed.is_some();
+    let undoes = |own: &Written, other: &Written| {
+        let is_kept =
+            own.conflicts_with_any(&notes.reads) && (other.commutes() || old.saw == new.saw || changes_number);
+        !own.commutes() && own.conflicts_with_any(&[*other]) && !is_kept
+    };
+    old.wrote.is_some() && new.items.iter().any(|own| notes.swapped_with.iter().any(|other| undoes(own, other)))
 }
 
 /// Compares what two commits of an event emit, schedule and call.

@@ -145,6 +145,11 @@ impl Written {
         Self(self.0 | Self::COMMUTES)
     }
 
+    /// Returns the writes of the same item whose order with this one matters.
+    pub(crate) fn rivals(self) -> impl Iterator<Item = Self> {
+        [self.as_read(), self.as_addition()].into_iter().filter(move |other| other.conflicts_with(self))
+    }
+
     /// Returns a write of an unknown item of the same table.
     pub(crate) fn of_any_item(self) -> Self {
         Self(self.0 & Self::TABLE)

@@ -41,8 +41,7 @@ impl Writers {
     /// Returns whether an event after this place has a write that conflicts with this one.
     fn has_later(&self, write: Written, place: usize) -> bool {
         let places = if write.item().is_some() { &self.of_item } else { &self.of_table };
-        let others = [write.as_read(), write.as_addition(), write.of_any_item()];
-        others.iter().any(|other| other.conflicts_with_any(&[write]) && places.get(other) > Some(&place))
+        write.rivals().chain([write.of_any_item()]).any(|other| places.get(&other) > Some(&place))
     }
 }
 
@@ -54,7 +53,7 @@ impl Restore {
         let mut events = Vec::from_iter(&self.committed);
         events.sort_by_key(|event| (event.turn, event.answer.at, event.place));
         let [mut checked, mut unchecked, mut all]: [Writers; 3] = Default::default();
-        let mut doubts = Vec::new();
+        let (mut doubts, mut last_writers) = (Vec::new(), BTreeMap::<Written, &Lost>::new());
         for event in &events {
             event.uses().for_each(|write| all.add(write, event.place));
         }
@@ -68,9 +67,17 @@ impl Restore {
                     unchecked.has_later(*write, *place) || (!write.commutes() && checked.has_later(*write, *place))
                 }
             };
+            // The sequences of a FIFO queue can have moved it behind an event of another queue.
+            let is_moved = |write: &Written| {
+                let mut rivals = write.rivals().filter_map(|other| last_writers.get(&other));
+                !event.is_checked(*write)
+                    && rivals.any(|rival| rival.answer.first_at > answer.first_at && !rival.shares_queue(event))
+            };
             let doubt = match answer.redone.as_ref().map(|redone| redone.difference) {
                 Some(Some(Difference::Writes)) => Some(Doubt::OtherWrites),
-                Some(_) if answer.items.iter().any(is_late) => Some(Doubt::OtherOrder),
+                Some(_) if answer.items.iter().any(|write| is_late(write) || is_moved(write)) => {
+                    Some(Doubt::OtherOrder)
+                }
                 Some(Some(Difference::Data)) => Some(Doubt::OtherData),
                 _ if answer.has_row => None,
                 _ => event.uses().any(|item| all.has_later(item, *place)).then_some(Doubt::UnknownOrder),
@@ -79,6 +86,7 @@ impl Restore {
             for write in &answer.items {
                 let writers = if event.is_checked(*write) { &mut checked } else { &mut unchecked };
                 writers.add(*write, *place);
+                last_writers.extend((!event.is_checked(*write)).then_some((*write, event)));
             }
         }
         doubts.sort_by_key(|(event, _)| event.place);

@@ -13,6 +13,9 @@ pub(super) const NEAR: SignedDuration = SignedDuration::from_secs(10);
 /// How long after its receipt a transaction is usually committed at the latest.
 pub(super) const COMMIT_TIME: SignedDuration = SignedDuration::from_millis(250);
 
+/// Among how many writes of its item a reader looks for its first place, on each side. Each can cost one more run of its handler.
+pub(super) const MAX_RACED_WRITES: usize = 64;
+
 /// With how many others an event is compared, because comparing each pair would take too long. If more events wait, they hold
 /// back all later ones.
 pub(super) const MAX_COMPARED: usize = 1000;
@@ -43,15 +46,26 @@ pub struct Lost {
     pub(super) is_left_out: bool,
     /// What later events of its aggregate have written: first before this run, and then one list for each event.
     pub(super) passed_by: Vec<Vec<Written>>,
-    pub(super) passed_in_this_run: usize,
-    /// How many lists at the end of `passed_by` its next try ignores.
-    pub(super) excused: usize,
+    /// Those of their writes that have probably come first in truth.
+    pub(super) followed: Vec<Written>,
+    pub(super) excuse: Excuse,
+    /// How many more neighbours may pass it without finding their items as before, while its reads differ.
+    pub(super) patience: usize,
     /// How its next try in its place is compared.
     pub(super) comparison: Comparison,
     /// The place of the event before which it had its last early try.
     pub(super) tried_before: Option<usize>,
     /// How many events were done before it, if this run has redone it.
     pub(super) turn: Option<usize>,
+}
+
+/// Which of the events that have passed one in this run do not stop its next try.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Excuse {
+    /// The last one, because it may have lacked its writes.
+    pub(super) last: bool,
+    /// All of them, unless the consumer finds that it could undo their writes.
+    pub(super) swapped: bool,
 }
 
 impl Lost {
@@ -69,8 +83,9 @@ impl Lost {
             behind_loss: None,
             is_left_out: false,
             passed_by: Vec::new(),
-            passed_in_this_run: 0,
-            excused: 0,
+            followed: Vec::new(),
+            excuse: Excuse::default(),
+            patience: MAX_RACED_WRITES,
             comparison: Comparison::Usual,
             tried_before: None,
             turn: None,
@@ -103,7 +118,8 @@ impl Lost {
     /// Returns whether no other event can end its wait.
     pub(super) fn needs_operator(&self) -> bool {
         let Answer { wait, is_overtaken, .. } = self.answer;
-        is_overtaken || self.is_left_out || matches!(wait, Some(Wait::Edge | Wait::NoReceipt | Wait::Response))
+        let is_at_edge = wait == Some(Wait::Edge) && !self.is_known_lost;
+        is_overtaken || self.is_left_out || is_at_edge || matches!(wait, Some(Wait::NoReceipt | Wait::Response))
     }
 
     /// Returns the items that it reads, and does not write.
@@ -160,7 +176,7 @@ impl Redo {
     pub(super) fn bytes(&self) -> usize {
         /// The digits of a number and its comma.
         const WRITTEN: usize = 11;
-        self.message.bytes() + WRITTEN * self.passed_by.len()
+        self.message.bytes() + WRITTEN * (self.passed_by.len() + self.swapped_with.len())
     }
 }
 

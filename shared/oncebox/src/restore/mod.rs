@@ -6,7 +6,8 @@
 //! written to the restored tables, so an event that one of these has overtaken waits, whatever has made it late.
 //!
 //! `procedure.rs` has the steps, and `pass.rs` walks through the events. `waiting.rs` decides which wait for which, and
-//! `neighbours.rs` corrects their order. `losses.rs` finds what no redo brings back, and `doubts.rs` what a redo has changed.
+//! `neighbours.rs` corrects their order. `swaps.rs` knows when that is no longer possible. `losses.rs` finds what no redo brings
+//! back, and `doubts.rs` what a redo has changed.
 
 mod doubts;
 mod losses;

@@ -5,20 +5,18 @@
 
 use std::collections::VecDeque;
 
-use super::lost::{COMMIT_TIME, Lost, MAX_COMPARED};
+use super::lost::{COMMIT_TIME, Lost, MAX_COMPARED, MAX_RACED_WRITES};
 use crate::engine::Passed;
 
-/// How many writes of an item a reader can pass. Each can cost it one more run of its handler.
+/// How many writes of an item a reader can pass, unless it would otherwise need a decision.
 const MAX_PASSED_WRITES: usize = 8;
-/// The same for a reader that would otherwise need a decision.
-const MAX_RACED_WRITES: usize = 64;
 
 impl Lost {
     /// Returns whether the reader must not pass this event on its way to the writer. The redo of a handler that reads can use
     /// other items than its forecast, which is worth the risk only if the two ran at the same time.
     fn stays_before(&self, reader: &Self, writer: &Self) -> bool {
         let had_ended = reader.answer.began_at.is_some_and(|at| at.duration_since(self.answer.first_at) > COMMIT_TIME);
-        (self.shares_queue(reader) && !reader.needs_first_order_with(writer))
+        (self.shares_queue(reader) && (reader.shares_queue(writer) || !reader.needs_first_order_with(writer)))
             || (had_ended && !self.answer.reads.is_empty())
     }
 

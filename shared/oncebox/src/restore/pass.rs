@@ -50,13 +50,17 @@ impl Lost {
         let accepted = usize::from(decision.accepts && self.answer.is_overtaken);
         self.is_known_lost |= decision.is_lost;
         let decision = Decision { is_lost: self.is_known_lost, ..decision };
-        let count = self.passed_by.len().saturating_sub(self.excused);
-        let passed_by = self.passed_by.iter().take(count).skip(accepted).flatten().copied().collect();
+        let count = self.passed_by.len().saturating_sub(self.excuse.last.into());
+        let mut lists = self.passed_by.iter().take(count);
+        let certain = lists.by_ref().take(if self.excuse.swapped { 1 } else { count });
+        let passed_by = certain.skip(accepted).flatten().copied().collect();
+        let swapped_with = lists.flatten().chain(self.followed.iter().filter(|_| !decision.accepts)).copied().collect();
         Redo {
             message: self.message.clone(),
             position: self.answer.position.1,
             decision,
             passed_by,
+            swapped_with,
             comparison: self.comparison.clone(),
         }
     }
@@ -119,6 +123,7 @@ impl Pass {
                 break;
             }
             let decision = decide(&event);
+            event.is_known_lost |= decision.as_ref().is_some_and(|decision| decision.is_lost);
             // This decision writes no item, so its place does not matter.
             let is_done = decision.as_ref().is_some_and(|decision| decision.is_done);
             let is_held = event.behind.is_some() && !is_done;
@@ -181,7 +186,7 @@ impl Pass {
             && self.waiting.concerning(&event).all(|other| other.may_be_swapped_near(&event))
             && self.done.explains_other_reads(&event, &self.open);
         let is_in_the_way = || {
-            let mut open = self.open.iter().take(MAX_COMPARED);
+            let mut open = self.open.iter().take(MAX_COMPARED).chain(self.waiting.after(&event));
             self.waiting.concerning(&event).next().is_some()
                 || open.any(|other| other.place < event.place || other.needs_first_order_with(&event))
         };

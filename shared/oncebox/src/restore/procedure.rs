@@ -131,12 +131,16 @@ impl Restore {
                 self.committed.push(Lost { place, ..event });
             } else {
                 // An interrupted command can leave an event that it has rightly passed to the next one.
-                let overtakes = |(&(write, is_checked), later): (&(Written, bool), &Option<usize>)| {
-                    let later = later.and_then(|position| self.committed.get(position));
-                    let has_followed = later.is_some_and(|later| event.has_followed(later, write));
-                    (!has_followed).then(|| if is_checked { write.as_addition() } else { write })
-                };
-                event.passed_by = vec![written.iter().filter_map(overtakes).collect()];
+                let mut overtaken_by = Vec::new();
+                for (&(write, is_checked), position) in &*written {
+                    let later = position.and_then(|position| self.committed.get(position));
+                    if later.is_some_and(|later| event.has_followed(later, write)) {
+                        event.followed.push(write);
+                    } else {
+                        overtaken_by.push(if is_checked { write.as_addition() } else { write });
+                    }
+                }
+                event.passed_by = vec![overtaken_by];
                 // The operator has written its items before this run.
                 let can_be_corrected = !event.is_left_out && event.answer.wait != Some(Wait::Edge);
                 if can_be_corrected && decide(&event).is_some_and(|decision| decision.is_done) {

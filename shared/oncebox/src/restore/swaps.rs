@@ -3,7 +3,7 @@
 //! No decision could undo a swap, so such an event is committed and listed. Otherwise another writer has changed the item, and the
 //! event waits.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use super::lost::{Lost, MAX_COMPARED};
 use crate::inbox::Written;
@@ -14,8 +14,8 @@ pub(super) struct Done {
     by_place: BTreeMap<usize, Lost>,
     /// The place of the last event that has made each write without finding the item as before.
     unchecked: BTreeMap<Written, usize>,
-    /// The items for which two such writes have raced. Their values can differ from then on.
-    raced: BTreeSet<Written>,
+    /// The items for which two such writes have raced, with the place of the last race. Their values can differ from then on.
+    raced: BTreeMap<Written, usize>,
 }
 
 impl Done {
@@ -36,12 +36,14 @@ impl Done {
     }
 
     pub(super) fn add(&mut self, event: Lost) {
-        for write in event.answer.items.iter().filter(|write| write.item().is_some() && !event.is_checked(**write)) {
-            let rivals =
-                [write.as_read(), write.as_addition()].into_iter().filter(|other| other.conflicts_with_any(&[*write]));
-            let mut rivals = rivals.filter_map(|other| self.by_place.get(self.unchecked.get(&other)?));
+        for write in event.answer.items.iter().filter(|write| write.item().is_some()) {
+            if event.is_checked(*write) {
+                self.raced.remove(&write.as_read());
+                continue;
+            }
+            let mut rivals = write.rivals().filter_map(|other| self.by_place.get(self.unchecked.get(&other)?));
             if rivals.any(|rival| rival.has_raced(&event)) {
-                self.raced.extend([write.as_read(), write.of_any_item()]);
+                self.raced.insert(write.as_read(), event.place);
             }
             self.unchecked.insert(*write, event.place);
         }
@@ -64,20 +66,30 @@ impl Done {
         match (raced_done, raced_open) {
             // Its only rival can still go first.
             (0, 1) => false,
-            (0, 2..) if is_last_chance => true,
+            // Among several rivals, its first place can be gone already, or be gone after the next write.
             (1, 1..) | (2.., _) => true,
-            _ if event.answer.reads.iter().any(|read| self.raced.contains(read)) => true,
+            (0, 2..) if is_last_chance => true,
+            _ if self.follows_race(event) => true,
             // It was tried before and after its only neighbour.
             _ if done.iter().chain(&open).all(|other| event.tried_before == Some(other.place)) => false,
             _ => done.iter().any(|other| other.can_excuse(event)),
         }
+    }
+
+    /// Returns whether the event reads an item that a race can have changed. Long after the race, it must not store what it reads.
+    fn follows_race(&self, event: &Lost) -> bool {
+        let Lost { answer, .. } = event;
+        let can_store_it =
+            answer.items.iter().any(|write| !write.commutes() && write.conflicts_with_any(&answer.reads));
+        let mut races = answer.reads.iter().filter_map(|read| self.by_place.get(self.raced.get(read)?));
+        races.any(|race| !can_store_it || race.is_near(event))
     }
 }
 
 impl Lost {
     /// Returns whether this event stores or decides something else, unless it keeps its first order with the writer.
     pub(super) fn needs_first_order_with(&self, writer: &Self) -> bool {
-        self.answer.has_data && !self.answer.has_same_changes && self.reads_from(writer) && self.has_raced(writer)
+        self.answer.has_data && !self.answer.has_same_changes && self.reads_from(writer) && self.is_concurrent(writer)
     }
 
     /// Returns whether this event would write an item of the earlier one, without noticing that it has the wrong place.
@@ -86,7 +98,7 @@ impl Lost {
         !would_notice && self.answer.items.iter().any(|write| write.conflicts_with_any(&earlier.answer.items))
     }
 
-    /// Returns whether a write with a later receipt has really preceded this reader, because it has found its item as before.
+    /// Returns whether a write with a later receipt has probably preceded this reader, because it has found its item as before.
     pub(super) fn has_followed(&self, later: &Self, write: Written) -> bool {
         later.is_checked(write) && self.answer.has_data && self.answer.began_at.is_some() && self.has_raced(later)
     }
@@ -110,10 +122,10 @@ impl Lost {
     }
 
     /// Returns whether this done event can have been in the wrong place unnoticed. One that has needed an excuse itself
-    /// must not excuse the next.
+    /// excuses only its rivals, because the excuses for another writer would never end.
     fn can_excuse(&self, reader: &Self) -> bool {
         let differs = self.answer.redone.as_ref().is_some_and(|redone| redone.difference.is_some());
         let is_unchecked = |write: &Written| write.conflicts_with_any(&reader.answer.reads) && !self.is_checked(*write);
-        !(differs && self.answer.has_data) && self.answer.items.iter().any(is_unchecked)
+        (!(differs && self.answer.has_data) || self.has_raced(reader)) && self.answer.items.iter().any(is_unchecked)
     }
 }

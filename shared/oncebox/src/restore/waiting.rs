@@ -8,11 +8,13 @@
 //! * An event that may still be in its queue holds back another consumer only if their writes conflict.
 //! * Clocks differ, which can swap receipts that are close in time. A neighbour can therefore pass an event that fails or
 //!   differs, which gets another try right after it.
-//! * Apart from that try, an event does not write an item that a later event of its aggregate has written. It waits.
+//! * Apart from that try, an event does not write an item that a later event of its aggregate has written, unless they were swapped
+//!   and it cannot undo that write. It waits.
+//! * An event that a [swap](super::swaps) explains is postponed only while its neighbours can still find the first order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::lost::MAX_COMPARED;
+use super::lost::{Excuse, MAX_COMPARED};
 use super::{Lost, Wait};
 use crate::engine::Comparison;
 use crate::inbox::Written;
@@ -32,6 +34,8 @@ pub(super) struct Waiting {
     holders: BTreeMap<Link, BTreeSet<usize>>,
     /// The places of the swapped events in `aside`, which wait only as long as their neighbours can find the first order.
     postponed: BTreeSet<usize>,
+    /// The places of the events in `aside` that lack the write of an earlier, failed one.
+    after_failure: BTreeSet<usize>,
     /// The first place at which an event waits for the operator. Later events can fail for lack of it, whatever the clocks say.
     first_question: Option<usize>,
 }
@@ -63,6 +67,22 @@ impl Lost {
         shows_no_cause || later.answer.items.is_empty() || self.shares_item(later, &[])
     }
 
+    /// Returns whether it fails although it depends on no item.
+    fn fails_by_itself(&self) -> bool {
+        self.behind.is_none()
+            && self.answer.wait.is_none()
+            && self.answer.reads.is_empty()
+            && !self.answer.has_condition
+    }
+
+    /// Returns whether it reads other values, and letting the later event pass is not worth the risk.
+    fn gains_nothing_from(&self, later: &Self) -> bool {
+        let items = &self.answer.items;
+        let only_overwrites =
+            !self.reads_from(later) && later.answer.items.iter().any(|write| write.conflicts_with_any(items));
+        self.answer.reads_differ && !items.is_empty() && (self.patience == 0 || only_overwrites)
+    }
+
     /// Returns whether only the operator knows if it is lost, or was never applied.
     fn may_be_queued(&self) -> bool {
         !self.answer.has_row && self.answer.wait == Some(Wait::NoReceipt)
@@ -91,6 +111,10 @@ impl Waiting {
             && self.concerning(reader).all(|cause| cause.may_be_swapped_near(reader))
     }
 
+    pub(super) fn after(&self, event: &Lost) -> impl Iterator<Item = &Lost> {
+        self.aside.range(event.place..).take(MAX_COMPARED).map(|(_, later)| later)
+    }
+
     pub(super) fn postpone(&mut self, event: Lost) {
         self.postponed.insert(event.place);
         self.add(event);
@@ -106,7 +130,7 @@ impl Waiting {
     /// Removes the oldest postponed event.
     pub(super) fn take_postponed(&mut self) -> Option<Lost> {
         let event = self.remove(*self.postponed.first()?)?;
-        Some(Lost { excused: event.passed_in_this_run, ..event })
+        Some(Lost { excuse: Excuse { last: false, swapped: true }, ..event })
     }
 
     /// Removes the later events that have waited behind `done`, or have read an item without its write.
@@ -116,7 +140,7 @@ impl Waiting {
             if later.cause == Some(done.place) {
                 places.push(*place);
             } else if later.behind.is_none() && later.answer.reads_differ && later.reads_from(done) {
-                later.excused = later.passed_in_this_run;
+                later.excuse.swapped = true;
                 places.push(*place);
             }
         }
@@ -125,6 +149,7 @@ impl Waiting {
 
     fn remove(&mut self, place: usize) -> Option<Lost> {
         self.postponed.remove(&place);
+        self.after_failure.remove(&place);
         let event = self.aside.remove(&place)?;
         for link in event.links() {
             self.holders.entry(link).or_default().remove(&place);
@@ -140,29 +165,35 @@ impl Waiting {
             let Some(passed) = self.aside.get_mut(&place) else { continue };
             let is_same_entity = passed.entity() == done.entity();
             if is_same_entity {
-                let writes = done.answer.items.iter().copied().filter(|write| !passed.has_followed(done, *write));
-                passed.passed_by.push(Vec::from_iter(writes));
-                passed.passed_in_this_run += 1;
+                let (followed, others): (Vec<_>, _) =
+                    done.answer.items.iter().partition(|write| passed.has_followed(done, **write));
+                passed.followed.extend(followed);
+                passed.passed_by.push(others);
             }
             if passed.behind.is_some() || passed.needs_operator() {
                 continue;
             }
-            // Only the first order makes a result fit its receipt again. A failure can also end by chance.
-            let differs = passed.answer.wait == Some(Wait::Differs);
-            passed.excused = if differs { passed.passed_in_this_run } else { is_same_entity.into() };
+            let is_guess = !done.answer.items.iter().any(|write| done.is_checked(*write));
+            passed.patience = passed.patience.saturating_sub(is_guess.into());
+            // A failure can also end by chance, which says nothing about the order.
+            passed.excuse = Excuse { last: is_same_entity, swapped: passed.answer.wait == Some(Wait::Differs) };
             taken.extend(self.remove(place));
         }
         taken
     }
 
     pub(super) fn add(&mut self, event: Lost) {
+        let mut earlier = self.aside.range(..event.place).rev().take(MAX_COMPARED);
+        if event.answer.reads_differ && earlier.any(|(_, other)| other.fails_by_itself() && event.reads_from(other)) {
+            self.after_failure.insert(event.place);
+        }
         if event.needs_operator() || event.behind_loss.is_some() {
             self.first_question = self.first_question.into_iter().chain([event.place]).min();
         }
         for link in event.links() {
             self.holders.entry(link).or_default().insert(event.place);
         }
-        self.aside.insert(event.place, Lost { excused: 0, comparison: Comparison::Usual, ..event });
+        self.aside.insert(event.place, Lost { excuse: Excuse::default(), comparison: Comparison::Usual, ..event });
     }
 
     /// Returns the events that get another try after this one. A failed neighbour needs it before the next takes what it lacks.
@@ -233,8 +264,10 @@ impl Waiting {
                 return earlier.answer.items.iter().any(|written| written.conflicts_with_any(&later.answer.items));
             }
         }
-        let has_other_cause =
-            earlier.answer.is_outage || self.first_question.is_some_and(|first| first < earlier.place);
+        let has_other_cause = earlier.answer.is_outage
+            || self.after_failure.contains(&earlier.place)
+            || earlier.gains_nothing_from(later)
+            || self.first_question.is_some_and(|first| first < earlier.place);
         let is_in_order =
             earlier.answer.has_row && (earlier.shares_queue(later) || has_other_cause || !earlier.is_near(later));
         is_in_order || earlier.behind.is_some() || earlier.needs_operator()
