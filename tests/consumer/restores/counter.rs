@@ -77,6 +77,13 @@ pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, 
             }
             effects.apply(data().item("order").set("n", 1)).emit(told(seen))
         }
+        "invoice" => {
+            effects.apply(shared.set("n", seen + 1)).apply(data().item("order").set("n", seen)).emit(told(seen))
+        }
+        "pack" => {
+            reads.get_item::<Stock>(&data(), "order").await?;
+            effects.apply(data().item("order").set("n", 3)).emit(told(0))
+        }
         "put" => effects.apply(data().put(json!({"id": "stock", "n": seen + amount}))).emit(told(seen)),
         "pick" => effects.apply(data().item(if seen > 10 { "3" } else { "other" }).set("n", 7)),
         "untag" => effects.apply(shared.remove("tags")),

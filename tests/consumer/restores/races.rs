@@ -86,7 +86,7 @@ async fn a_counter_that_is_also_set_is_right_or_named() {
 #[tokio::test(start_paused = true)]
 async fn each_event_gets_its_first_number_from_a_busy_counter() {
     for seed in 0..6 {
-        for names in [&["number"][..], &["number", "raise"]] {
+        for names in [&["number"][..], &["number", "raise"], &["number", "invoice"]] {
             assert!(restore_mix(names, seed).await.0, "{names:?} {seed}");
         }
     }
@@ -222,4 +222,28 @@ async fn a_reader_waits_for_its_first_place_if_a_held_event_needs_that() {
     shop.is_fifo = true;
     race(&mut shop, &[(0, "raise 2", 40), (1, "raise 3", 50), (2, "raise 5", 0), (2, "number", 0)]).await;
     assert_eq!(restore_same(&mut shop, &backup).await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_race_of_other_aggregates_does_not_mix_the_steps_of_an_order() {
+    let histories: [&[_]; 3] = [
+        &[(0, "pay 5", 10), (1, "confirm 1", 0), (1, "pack", 5000)],
+        &[(0, "take 2", -7), (0, "take 3", 16), (1, "confirm 1", 0), (1, "pack", 0)],
+        &[(1, "pay 5", 20), (1, "confirm", 0), (1, "confirm", 0)],
+    ];
+    for steps in histories {
+        let (mut shop, backup) = shop().await;
+        race(&mut shop, steps).await;
+        restore_same(&mut shop, &backup).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn swapped_assignments_are_named_if_one_has_read_the_item() {
+    for [first, second] in [["mark 1", "mark 2"], ["mark 1", "set 2"], ["set 1", "mark 2"]] {
+        let (mut shop, backup) = shop().await;
+        race(&mut shop, &[(0, first, 20), (0, second, 0)]).await;
+        shop.restore(&backup).await;
+        assert_eq!(redo(&shop).await, [(0, Doubt::OtherOrder)], "{first}, {second}");
+    }
 }

@@ -68,6 +68,8 @@ impl Delivery<'_> {
             }
             if old.saw == receipt.saw {
                 redone.checked.clone_from(&notes.updates);
+            } else {
+                redone.other_reads = notes.updates.iter().any(|write| !write.commutes());
             }
             // A later restore compares with the first commit too, unless the operator has accepted this one.
             if !self.decided().accepts {

@@ -69,6 +69,9 @@ pub(crate) struct Redone {
     /// The writes whose items the handler has found as before. No addition can have been swapped with them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) checked: Vec<Written>,
+    /// Whether the handler has read other values, and sets an item that it has read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) other_reads: bool,
     /// Whether the tables had its writes already, from the backup or from an operator.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) settled: bool,

@@ -67,11 +67,16 @@ impl Restore {
                     unchecked.has_later(*write, *place) || (!write.commutes() && checked.has_later(*write, *place))
                 }
             };
-            // The sequences of a FIFO queue can have moved it behind an event of another queue.
+            // The sequences of a FIFO queue can have moved it behind an event of another queue, and so can a clock.
+            let has_other_reads = |one: &Lost| {
+                one.answer.redone.as_ref().is_some_and(|redone| redone.other_reads && redone.difference.is_none())
+            };
+            let was_later = |rival: &&Lost| {
+                (rival.answer.first_at > answer.first_at && !rival.shares_queue(event))
+                    || (rival.has_raced(event) && (has_other_reads(event) || has_other_reads(rival)))
+            };
             let is_moved = |write: &Written| {
-                let mut rivals = write.rivals().filter_map(|other| last_writers.get(&other));
-                !event.is_checked(*write)
-                    && rivals.any(|rival| rival.answer.first_at > answer.first_at && !rival.shares_queue(event))
+                !event.is_checked(*write) && write.rivals().filter_map(|other| last_writers.get(&other)).any(was_later)
             };
             let doubt = match answer.redone.as_ref().map(|redone| redone.difference) {
                 Some(Some(Difference::Writes)) => Some(Doubt::OtherWrites),

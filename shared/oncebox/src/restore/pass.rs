@@ -183,7 +183,10 @@ impl Pass {
     fn set_aside(&mut self, event: Lost) {
         let is_swapped = event.answer.has_same_changes
             && matches!(event.comparison, Comparison::Usual)
-            && self.waiting.concerning(&event).all(|other| other.may_be_swapped_near(&event))
+            && self
+                .waiting
+                .concerning(&event)
+                .all(|other| other.may_be_swapped_near(&event) && !other.sets_same(&event))
             && self.done.explains_other_reads(&event, &self.open);
         let is_in_the_way = || {
             let mut open = self.open.iter().take(MAX_COMPARED).chain(self.waiting.after(&event));

@@ -134,9 +134,7 @@ impl Restore {
                 let mut overtaken_by = Vec::new();
                 for (&(write, is_checked), position) in &*written {
                     let later = position.and_then(|position| self.committed.get(position));
-                    if later.is_some_and(|later| event.has_followed(later, write)) {
-                        event.followed.push(write);
-                    } else {
+                    if !later.is_some_and(|later| event.note_followed(later, write)) {
                         overtaken_by.push(if is_checked { write.as_addition() } else { write });
                     }
                 }

@@ -89,18 +89,44 @@ impl Done {
 impl Lost {
     /// Returns whether this event stores or decides something else, unless it keeps its first order with the writer.
     pub(super) fn needs_first_order_with(&self, writer: &Self) -> bool {
-        self.answer.has_data && !self.answer.has_same_changes && self.reads_from(writer) && self.is_concurrent(writer)
+        let depends_on_it = !self.answer.has_same_changes || (self.sets_same(writer) && self.is_chained_to(writer));
+        self.answer.has_data && depends_on_it && self.reads_from(writer) && self.is_concurrent(writer)
     }
 
     /// Returns whether this event would write an item of the earlier one, without noticing that it has the wrong place.
     pub(super) fn passes_for_good(&self, earlier: &Self) -> bool {
-        let would_notice = self.answer.has_data && self.reads_from(earlier);
+        let would_notice = if self.sets_same(earlier) {
+            self.is_chained_to(earlier)
+        } else {
+            self.answer.has_data && self.reads_from(earlier)
+        };
         !would_notice && self.answer.items.iter().any(|write| write.conflicts_with_any(&earlier.answer.items))
     }
 
-    /// Returns whether a write with a later receipt has probably preceded this reader, because it has found its item as before.
-    pub(super) fn has_followed(&self, later: &Self, write: Written) -> bool {
-        later.is_checked(write) && self.answer.has_data && self.answer.began_at.is_some() && self.has_raced(later)
+    /// Returns whether a write with a later receipt has probably preceded this reader, because its handler has found an item as
+    /// before that this one changes. The consumer still checks that item.
+    pub(super) fn note_followed(&mut self, later: &Self, write: Written) -> bool {
+        if !self.answer.has_data || self.answer.began_at.is_none() || !self.has_raced(later) {
+            return false;
+        }
+        self.followed.extend(later.is_checked(write).then_some(write));
+        later.is_checked(write)
+            || later.answer.items.iter().any(|other| later.is_checked(*other) && self.updates(*other))
+    }
+
+    /// Returns whether both set one item for one aggregate, such as its status.
+    pub(super) fn sets_same(&self, other: &Self) -> bool {
+        let is_shared = |write: &Written| !write.commutes() && other.answer.items.contains(write);
+        self.answer.items.iter().any(is_shared) && self.entity() == other.entity()
+    }
+
+    /// Returns whether both read and write each item that the earlier one reads, so that only their first order fits both.
+    fn is_chained_to(&self, earlier: &Self) -> bool {
+        self.answer.has_data && earlier.answer.reads.iter().all(|read| self.updates(*read) && earlier.updates(*read))
+    }
+
+    fn updates(&self, item: Written) -> bool {
+        self.answer.reads.contains(&item.as_read()) && item.as_read().conflicts_with_any(&self.answer.items)
     }
 
     /// Returns whether this event may wait only because those around the other one have the wrong order.
@@ -108,7 +134,7 @@ impl Lost {
         self.answer.reads_differ && !self.needs_operator() && self.is_concurrent(other)
     }
 
-    fn has_raced(&self, other: &Self) -> bool {
+    pub(super) fn has_raced(&self, other: &Self) -> bool {
         self.is_concurrent(other) && !self.shares_queue(other)
     }
 
@@ -126,6 +152,7 @@ impl Lost {
     fn can_excuse(&self, reader: &Self) -> bool {
         let differs = self.answer.redone.as_ref().is_some_and(|redone| redone.difference.is_some());
         let is_unchecked = |write: &Written| write.conflicts_with_any(&reader.answer.reads) && !self.is_checked(*write);
-        (!(differs && self.answer.has_data) || self.has_raced(reader)) && self.answer.items.iter().any(is_unchecked)
+        // A counter can return to a value, so that the wrong one of two rivals has found it.
+        self.has_raced(reader) || (!(differs && self.answer.has_data) && self.answer.items.iter().any(is_unchecked))
     }
 }

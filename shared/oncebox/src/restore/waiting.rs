@@ -95,9 +95,9 @@ impl Waiting {
         self.aside.into_values().collect()
     }
 
-    /// Returns whether this event would pass one that gets another try after it.
+    /// Returns whether this event can pass one that gets another try after it. A call shows its writes only afterwards.
     pub(super) fn is_passed_by(&self, event: &Lost) -> bool {
-        self.passed_by(event).next().is_some()
+        self.passed_by(event).chain(self.interfering(event)).next().is_some()
     }
 
     /// Returns the causes of the earlier waiting events that have the aggregate of this one, or may use its items.
@@ -165,10 +165,9 @@ impl Waiting {
             let Some(passed) = self.aside.get_mut(&place) else { continue };
             let is_same_entity = passed.entity() == done.entity();
             if is_same_entity {
-                let (followed, others): (Vec<_>, _) =
-                    done.answer.items.iter().partition(|write| passed.has_followed(done, **write));
-                passed.followed.extend(followed);
-                passed.passed_by.push(others);
+                let writes = done.answer.items.iter().copied().filter(|write| !passed.note_followed(done, *write));
+                let writes = writes.collect();
+                passed.passed_by.push(writes);
             }
             if passed.behind.is_some() || passed.needs_operator() {
                 continue;
@@ -240,7 +239,7 @@ impl Waiting {
         let linked = linked.map(|earlier| {
             let cause = self.cause_of(earlier);
             let may_be_swapped = cause.answer.has_same_changes || cause.may_be_swapped_near(event);
-            let is_needed = may_be_swapped && cause.shares_item(event, &[]);
+            let is_needed = may_be_swapped && (event.answer.has_call || cause.shares_item(event, &[]));
             if is_needed && !earlier.shares_queue(event) && !earlier.needs_operator() { cause } else { earlier }
         });
         let holder = linked.chain(self.interfering(event)).find(|earlier| self.holds_back(earlier, event));
