@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use oncebox::restore::{Answers, Consumers, Doubt, Request, Wait};
+use oncebox::restore::{Answers, Consumers, Decision, Doubt, Request, Wait};
 use oncebox_testing::SqsBatch;
 use serde_json::{Value, json};
 
@@ -246,4 +246,13 @@ async fn swapped_assignments_are_named_if_one_has_read_the_item() {
         shop.restore(&backup).await;
         assert_eq!(redo(&shop).await, [(0, Doubt::OtherOrder)], "{first}, {second}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_accepted_event_whose_condition_is_false_is_shown_as_failed() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(0, "debit 5", 0), (0, "set 1", 0)]).await;
+    shop.restore(&backup).await;
+    assert_eq!(shop.deliver(&shop.kept[1], 1).await, "applied");
+    assert_eq!(shop.decide("0", Decision { accepts: true, ..Decision::default() }).await, waiting([("0", None)]));
 }

@@ -47,13 +47,18 @@ impl Lost {
 
     fn request(&mut self, decision: Decision) -> Redo {
         // The operator cannot have known of the events that have passed it in this run.
-        let accepted = usize::from(decision.accepts && self.answer.is_overtaken);
+        if decision.accepts
+            && self.answer.is_overtaken
+            && let Some(known) = self.passed_by.first_mut()
+        {
+            known.clear();
+        }
         self.is_known_lost |= decision.is_lost;
         let decision = Decision { is_lost: self.is_known_lost, ..decision };
         let count = self.passed_by.len().saturating_sub(self.excuse.last.into());
         let mut lists = self.passed_by.iter().take(count);
         let certain = lists.by_ref().take(if self.excuse.swapped { 1 } else { count });
-        let passed_by = certain.skip(accepted).flatten().copied().collect();
+        let passed_by = certain.flatten().copied().collect();
         let swapped_with = lists.flatten().chain(self.followed.iter().filter(|_| !decision.accepts)).copied().collect();
         Redo {
             message: self.message.clone(),
