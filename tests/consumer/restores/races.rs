@@ -256,3 +256,10 @@ async fn an_accepted_event_whose_condition_is_false_is_shown_as_failed() {
     assert_eq!(shop.deliver(&shop.kept[1], 1).await, "applied");
     assert_eq!(shop.decide("0", Decision { accepts: true, ..Decision::default() }).await, waiting([("0", None)]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_debit_can_lack_several_rivals() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(0, "set 20", 0), (0, "set 40", 0), (0, "debit 30", -20)]).await;
+    assert_eq!(restore_same(&mut shop, &backup).await, [(2, Doubt::OtherOrder)]);
+}

@@ -174,8 +174,10 @@ impl Waiting {
             }
             let is_guess = !done.answer.items.iter().any(|write| done.is_checked(*write));
             passed.patience = passed.patience.saturating_sub(is_guess.into());
-            // A failure can also end by chance, which says nothing about the order.
-            passed.excuse = Excuse { last: is_same_entity, swapped: passed.answer.wait == Some(Wait::Differs) };
+            // A failure can also end by chance, which says nothing about the order. But a debit can lack several rivals.
+            let is_debit = passed.answer.has_condition && passed.answer.items.iter().all(|write| write.commutes());
+            let swapped = passed.answer.wait == Some(Wait::Differs) || (is_debit && passed.has_raced(done));
+            passed.excuse = Excuse { last: is_same_entity, swapped };
             taken.extend(self.remove(place));
         }
         taken
