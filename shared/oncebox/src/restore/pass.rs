@@ -184,7 +184,7 @@ impl Pass {
         }
     }
 
-    /// Lets an event wait, unless a swap explains its result and nobody can gain from a search for the first order.
+    /// Lets an event wait, unless a swap explains its result and no neighbour can gain from a search for the first order.
     fn set_aside(&mut self, event: Lost) {
         let is_swapped = event.answer.has_same_changes
             && matches!(event.comparison, Comparison::Usual)
