@@ -84,6 +84,8 @@ pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, 
             reads.get_item::<Stock>(&data(), "order").await?;
             effects.apply(data().item("order").set("n", 3)).emit(told(0))
         }
+        "spend" if seen < amount => effects,
+        "spend" => effects.apply(shared.set("n", seen - amount)),
         "put" => effects.apply(data().put(json!({"id": "stock", "n": seen + amount}))).emit(told(seen)),
         "pick" => effects.apply(data().item(if seen > 10 { "3" } else { "other" }).set("n", 7)),
         "untag" => effects.apply(shared.remove("tags")),

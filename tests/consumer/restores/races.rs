@@ -263,3 +263,10 @@ async fn a_debit_can_lack_several_rivals() {
     race(&mut shop, &[(0, "set 20", 0), (0, "set 40", 0), (0, "debit 30", -20)]).await;
     assert_eq!(restore_same(&mut shop, &backup).await, [(2, Doubt::OtherOrder)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_builds_on_the_rivals_that_it_has_waited_for() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(0, "count 27", 17), (0, "spend 35", -6), (0, "count 13", 4)]).await;
+    restore_same(&mut shop, &backup).await;
+}

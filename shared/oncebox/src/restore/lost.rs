@@ -60,12 +60,14 @@ pub struct Lost {
 }
 
 /// Which of the events that have passed one in this run do not stop its next try.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Excuse {
     /// The last one, because it may have lacked its writes.
     pub(super) last: bool,
     /// All of them, unless the consumer finds that it could undo their writes.
     pub(super) swapped: bool,
+    /// The items that it reads and that have just changed. If its result fits now, it builds on their writes and undoes none.
+    pub(super) lacked: Vec<Written>,
 }
 
 impl Lost {

@@ -59,7 +59,12 @@ impl Lost {
         let mut lists = self.passed_by.iter().take(count);
         let certain = lists.by_ref().take(if self.excuse.swapped { 1 } else { count });
         let passed_by = certain.flatten().copied().collect();
-        let swapped_with = lists.flatten().chain(self.followed.iter().filter(|_| !decision.accepts)).copied().collect();
+        let swapped_with = lists
+            .flatten()
+            .filter(|write| !self.excuse.lacked.contains(&write.as_read()))
+            .chain(self.followed.iter().filter(|_| !decision.accepts))
+            .copied()
+            .collect();
         Redo {
             message: self.message.clone(),
             position: self.answer.position.1,

@@ -67,6 +67,11 @@ impl Lost {
         shows_no_cause || later.answer.items.is_empty() || self.shares_item(later, &[])
     }
 
+    fn items_read_from(&self, writer: &Self) -> Vec<Written> {
+        let items = writer.answer.items.iter().map(|write| write.as_read());
+        items.filter(|item| item.conflicts_with_any(&self.answer.reads)).collect()
+    }
+
     /// Returns whether it fails although it depends on no item.
     fn fails_by_itself(&self) -> bool {
         self.behind.is_none()
@@ -130,7 +135,7 @@ impl Waiting {
     /// Removes the oldest postponed event.
     pub(super) fn take_postponed(&mut self) -> Option<Lost> {
         let event = self.remove(*self.postponed.first()?)?;
-        Some(Lost { excuse: Excuse { last: false, swapped: true }, ..event })
+        Some(Lost { excuse: Excuse { swapped: true, ..Excuse::default() }, ..event })
     }
 
     /// Removes the later events that have waited behind `done`, or have read an item without its write.
@@ -140,7 +145,7 @@ impl Waiting {
             if later.cause == Some(done.place) {
                 places.push(*place);
             } else if later.behind.is_none() && later.answer.reads_differ && later.reads_from(done) {
-                later.excuse.swapped = true;
+                later.excuse = Excuse { last: false, swapped: true, lacked: later.items_read_from(done) };
                 places.push(*place);
             }
         }
@@ -177,7 +182,7 @@ impl Waiting {
             // A failure can also end by chance, which says nothing about the order. But a debit can lack several rivals.
             let is_debit = passed.answer.has_condition && passed.answer.items.iter().all(|write| write.commutes());
             let swapped = passed.answer.wait == Some(Wait::Differs) || (is_debit && passed.has_raced(done));
-            passed.excuse = Excuse { last: is_same_entity, swapped };
+            passed.excuse = Excuse { last: is_same_entity, swapped, lacked: passed.items_read_from(done) };
             taken.extend(self.remove(place));
         }
         taken
@@ -240,7 +245,8 @@ impl Waiting {
         // The write that a swapped reader lacks also passes the events that wait behind that reader.
         let linked = linked.map(|earlier| {
             let cause = self.cause_of(earlier);
-            let may_be_swapped = cause.answer.has_same_changes || cause.may_be_swapped_near(event);
+            let overtakes = event.passes_for_good(earlier) && event.entity() == earlier.entity();
+            let may_be_swapped = cause.answer.has_same_changes || (cause.may_be_swapped_near(event) && !overtakes);
             let is_needed = may_be_swapped && (event.answer.has_call || cause.shares_item(event, &[]));
             if is_needed && !earlier.shares_queue(event) && !earlier.needs_operator() { cause } else { earlier }
         });
