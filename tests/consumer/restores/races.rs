@@ -270,3 +270,10 @@ async fn a_reader_builds_on_the_rivals_that_it_has_waited_for() {
     race(&mut shop, &[(0, "count 27", 17), (0, "spend 35", -6), (0, "count 13", 4)]).await;
     restore_same(&mut shop, &backup).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn two_rivals_do_not_wait_for_each_other() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(0, "add 5", 2000), (1, "take 1", 0), (2, "take 1", 0), (3, "add 7", 1000)]).await;
+    restore_same(&mut shop, &backup).await;
+}

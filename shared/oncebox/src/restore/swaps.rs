@@ -64,8 +64,8 @@ impl Done {
             [&done, &open].map(|all| all.iter().filter(|other| other.has_raced(event)).count());
         let is_last_chance = open.iter().any(|other| other.has_raced(event) && other.passes_for_good(event));
         match (raced_done, raced_open) {
-            // Its only rival can still go first.
-            (0, 1) => false,
+            // Its only rival can still go first. One that reads could wait for this event in turn.
+            (0, 1) if open.iter().any(|other| other.has_raced(event) && other.answer.reads.is_empty()) => false,
             // Among several rivals, its first place can be gone already, or be gone after the next write.
             (1, 1..) | (2.., _) => true,
             (0, 2..) if is_last_chance => true,
