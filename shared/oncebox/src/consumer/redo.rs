@@ -58,7 +58,7 @@ pub struct Redo {
     /// What later events of its aggregate have written already.
     #[serde(default)]
     pub(crate) passed_by: Vec<Written>,
-    /// Further such writes, which may have come first in truth.
+    /// Like `passed_by`, but clocks may have swapped these writes with this event.
     #[serde(default)]
     pub(crate) swapped_with: Vec<Written>,
     #[serde(default)]
@@ -119,7 +119,7 @@ pub struct Answer {
     pub(crate) has_condition: bool,
     /// When the invocation of its first commit began, if its receipt has a checksum of its reads.
     pub(crate) began_at: Option<Timestamp>,
-    /// Whether it waits, and its handler has not found what it read for its first commit.
+    /// Whether it waits, and its handler now reads other values or writes nothing.
     #[serde(default)]
     pub(crate) reads_differ: bool,
     /// Whether it makes the same changes in spite of that, and only emits other data. Deployed consumers use the other name.

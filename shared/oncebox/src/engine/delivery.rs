@@ -68,7 +68,7 @@ pub(crate) struct ReceiptNotes {
 pub(crate) struct RedoNotes {
     /// What later events of the aggregate have written to the restored tables already.
     pub(crate) passed_by: Vec<Written>,
-    /// Further such writes, which may have come first in truth.
+    /// Like `passed_by`, but clocks may have swapped these writes with this event.
     pub(crate) swapped_with: Vec<Written>,
     pub(crate) comparison: Comparison,
     /// What the handler's last run would write.

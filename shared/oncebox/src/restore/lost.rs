@@ -13,7 +13,7 @@ pub(super) const NEAR: SignedDuration = SignedDuration::from_secs(10);
 /// How long after its receipt a transaction is usually committed at the latest.
 pub(super) const COMMIT_TIME: SignedDuration = SignedDuration::from_millis(250);
 
-/// Among how many writes of its item a reader looks for its first place, on each side. Each can cost one more run of its handler.
+/// How many writes a reader can move in each direction to find its first place. Each can cost one more run of its handler.
 pub(super) const MAX_RACED_WRITES: usize = 64;
 
 /// With how many others an event is compared, because comparing each pair would take too long. If more events wait, they hold
@@ -46,7 +46,7 @@ pub struct Lost {
     pub(super) is_left_out: bool,
     /// What later events of its aggregate have written: first before this run, and then one list for each event.
     pub(super) passed_by: Vec<Vec<Written>>,
-    /// Those of their writes that have probably come first in truth.
+    /// The writes of its aggregate that probably preceded it, although their receipts are later.
     pub(super) followed: Vec<Written>,
     pub(super) excuse: Excuse,
     /// How many more neighbours may pass it without finding their items as before, while its reads differ.
