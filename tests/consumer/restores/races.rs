@@ -277,3 +277,11 @@ async fn two_rivals_do_not_wait_for_each_other() {
     race(&mut shop, &[(0, "add 5", 2000), (1, "take 1", 0), (2, "take 1", 0), (3, "add 7", 1000)]).await;
     restore_same(&mut shop, &backup).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_released_event_is_redone_before_the_next_write() {
+    let (mut shop, backup) = shop().await;
+    let steps = [(0, "set 19", -1), (0, "set 6", -11), (1, "raise 25", 1), (1, "raise 21", 0), (1, "set 1", 1)];
+    race(&mut shop, &steps).await;
+    restore_same(&mut shop, &backup).await;
+}

@@ -151,11 +151,11 @@ impl Pass {
                 self.open.push_front(event);
                 break;
             }
-            let passes_others = self.waiting.is_passed_by(&event);
+            let can_end_a_wait = self.waiting.is_passed_by(&event) || self.waiting.after(&event).next().is_some();
             request.push(event.request(decision.unwrap_or_default()));
             events.push(event);
-            // They get their next try right after it.
-            if passes_others {
+            // The events that it passes or releases get their next try before any other write.
+            if can_end_a_wait {
                 break;
             }
         }
