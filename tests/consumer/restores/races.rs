@@ -285,3 +285,17 @@ async fn a_released_event_is_redone_before_the_next_write() {
     race(&mut shop, &steps).await;
     restore_same(&mut shop, &backup).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_waits_for_the_assignment_that_it_has_seen() {
+    let histories = [
+        [(0, "set 6", -8), (1, "set 35", 7), (2, "raise 19", -19)],
+        [(0, "set 36", 16), (1, "take 1", -16), (2, "number", -11)],
+    ];
+    for (steps, is_fifo) in histories.iter().flat_map(|steps| [(steps, false), (steps, true)]) {
+        let (mut shop, backup) = shop().await;
+        shop.is_fifo = is_fifo;
+        race(&mut shop, steps).await;
+        restore_same(&mut shop, &backup).await;
+    }
+}

@@ -62,10 +62,17 @@ impl Done {
         let open = Vec::from_iter(open.iter().take(MAX_COMPARED).filter(is_neighbour));
         let [raced_done, raced_open] =
             [&done, &open].map(|all| all.iter().filter(|other| other.has_raced(event)).count());
-        let is_last_chance = open.iter().any(|other| other.has_raced(event) && other.passes_for_good(event));
+        let is_last_chance = open.iter().any(|other| {
+            let can_go_first = other.answer.reads.is_empty() && other.entity() != event.entity();
+            other.has_raced(event) && other.passes_for_good(event) && !can_go_first
+        });
+        let meets_each_value = done.iter().all(|other| other.place > event.place)
+            && done.iter().chain(&open).all(|other| other.only_assigns());
         match (raced_done, raced_open) {
             // Its only rival can still go first. One that reads could wait for this event in turn.
             (0, 1) if open.iter().any(|other| other.has_raced(event) && other.answer.reads.is_empty()) => false,
+            // It gets a try after each assignment, so their order does not matter.
+            (_, 1..) if meets_each_value => false,
             // Among several rivals, its first place can be gone already, or be gone after the next write.
             (1, 1..) | (2.., _) => true,
             (0, 2..) if is_last_chance => true,
@@ -123,6 +130,10 @@ impl Lost {
     /// Returns whether both read and write each item that the earlier one reads, so that only their first order fits both.
     fn is_chained_to(&self, earlier: &Self) -> bool {
         self.answer.has_data && earlier.answer.reads.iter().all(|read| self.updates(*read) && earlier.updates(*read))
+    }
+
+    fn only_assigns(&self) -> bool {
+        self.answer.reads.is_empty() && !self.answer.items.iter().any(|write| write.commutes())
     }
 
     fn updates(&self, item: Written) -> bool {
