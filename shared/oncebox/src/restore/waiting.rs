@@ -88,6 +88,12 @@ impl Lost {
         self.answer.reads_differ && !items.is_empty() && (self.patience == 0 || only_overwrites)
     }
 
+    /// Returns whether it would be committed without the write of the earlier event, which needs nothing from it.
+    fn only_copies_from(&self, earlier: &Self) -> bool {
+        let takes_any_value = !self.answer.has_data && !self.answer.has_call && !self.answer.items.is_empty();
+        takes_any_value && self.reads_from(earlier) && !earlier.reads_from(self)
+    }
+
     /// Returns whether only the operator knows if it is lost, or was never applied.
     fn may_be_queued(&self) -> bool {
         !self.answer.has_row && self.answer.wait == Some(Wait::NoReceipt)
@@ -274,6 +280,7 @@ impl Waiting {
         let has_other_cause = earlier.answer.is_outage
             || self.after_failure.contains(&earlier.place)
             || earlier.gains_nothing_from(later)
+            || (self.postponed.contains(&earlier.place) && later.only_copies_from(earlier))
             || self.first_question.is_some_and(|first| first < earlier.place);
         let is_in_order =
             earlier.answer.has_row && (earlier.shares_queue(later) || has_other_cause || !earlier.is_near(later));
