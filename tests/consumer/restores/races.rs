@@ -310,3 +310,10 @@ async fn a_copy_does_not_pass_a_postponed_write() {
     redo(&shop).await;
     assert_eq!(shop.memory.items("data"), before);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_needs_no_decision_if_a_swapped_neighbour_has_taken_its_place() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(0, "take 1", -900), (1, "take 2", 250), (2, "take 3", -750)]).await;
+    restore_same(&mut shop, &backup).await;
+}

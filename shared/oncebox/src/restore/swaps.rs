@@ -79,7 +79,7 @@ impl Done {
             _ if self.follows_race(event) => true,
             // It was tried before and after its only neighbour.
             _ if done.iter().chain(&open).all(|other| event.tried_before == Some(other.place)) => false,
-            _ => done.iter().any(|other| other.can_excuse(event)),
+            _ => done.iter().any(|other| other.can_excuse(event, &done)),
         }
     }
 
@@ -159,11 +159,16 @@ impl Lost {
     }
 
     /// Returns whether this done event can have been in the wrong place unnoticed. One that has needed an excuse itself
-    /// excuses only its rivals, because the excuses for another writer would never end.
-    fn can_excuse(&self, reader: &Self) -> bool {
+    /// must have raced with one of the reader's neighbours, because the excuses for another writer would never end.
+    fn can_excuse(&self, reader: &Self, neighbours: &[&Self]) -> bool {
         let differs = self.answer.redone.as_ref().is_some_and(|redone| redone.difference.is_some());
         let is_unchecked = |write: &Written| write.conflicts_with_any(&reader.answer.reads) && !self.is_checked(*write);
+        let can_be_misplaced = if differs && self.answer.has_data {
+            neighbours.iter().any(|other| other.place != self.place && other.has_raced(self))
+        } else {
+            self.answer.items.iter().any(is_unchecked)
+        };
         // A counter can return to a value, so that the wrong one of two rivals has found it.
-        self.has_raced(reader) || (!(differs && self.answer.has_data) && self.answer.items.iter().any(is_unchecked))
+        self.has_raced(reader) || can_be_misplaced
     }
 }
