@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::lost::NEAR;
+use super::timing::NEAR;
 use super::{Lost, Restore, Spans};
 use crate::dynamodb::{Database, Item, StoreError};
 use crate::event::Envelope;

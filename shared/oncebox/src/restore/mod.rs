@@ -7,7 +7,7 @@
 //!
 //! `procedure.rs` has the steps, and `pass.rs` walks through the events. `waiting.rs` decides which wait for which, and
 //! `neighbours.rs` corrects their order. `swaps.rs` knows when that is no longer possible. `losses.rs` finds what no redo brings
-//! back, and `doubts.rs` what a redo has changed.
+//! back, and `doubts.rs` what a redo has changed. `timing.rs` defines neighbours and rivals.
 
 mod doubts;
 mod losses;
@@ -16,6 +16,7 @@ mod neighbours;
 mod pass;
 mod procedure;
 mod swaps;
+mod timing;
 mod waiting;
 
 pub use crate::consumer::redo::{Answer, Answers, Request};

@@ -5,7 +5,8 @@
 
 use std::collections::VecDeque;
 
-use super::lost::{COMMIT_TIME, Lost, MAX_COMPARED, MAX_RACED_WRITES};
+use super::lost::{Lost, MAX_COMPARED, MAX_RACED_WRITES};
+use super::timing::COMMIT_TIME;
 use crate::engine::Passed;
 
 /// How many writes of an item a reader can pass, unless it would otherwise need a decision.

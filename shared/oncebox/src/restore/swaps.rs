@@ -145,10 +145,6 @@ impl Lost {
         self.answer.reads_differ && !self.needs_operator() && self.is_concurrent(other)
     }
 
-    pub(super) fn has_raced(&self, other: &Self) -> bool {
-        self.is_concurrent(other) && !self.shares_queue(other)
-    }
-
     /// Returns whether this event, whose changes are the same as before, could undo a write of a later one that is done.
     fn could_undo(&self, later: &Self) -> bool {
         let is_kept = |write: &Written| write.commutes() && self.answer.reads.contains(&write.as_read());
