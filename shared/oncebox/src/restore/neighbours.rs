@@ -50,7 +50,7 @@ pub(super) fn early_reader(
         let is_worth_it = writes <= MAX_PASSED_WRITES || event.needs_first_order_with(writer);
         if can_be_compared && is_worth_it && event.reads_from(writer) && event.overlaps(writer) && is_free(event) {
             // The consumer checks this again, with the items that the handler then uses.
-            let updates = answer.items.iter().copied().filter(|write| answer.reads.contains(&write.as_read()));
+            let updates = answer.items.iter().copied().filter(|write| event.updates(*write));
             if passed.allows(&answer.items, &answer.reads, &Vec::from_iter(updates))
                 && !open.range(..position).chain([writer]).any(|one| one.stays_before(event, writer))
             {

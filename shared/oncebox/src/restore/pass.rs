@@ -53,7 +53,6 @@ impl Lost {
         {
             known.clear();
         }
-        self.is_known_lost |= decision.is_lost;
         let decision = Decision { is_lost: self.is_known_lost, ..decision };
         let count = self.passed_by.len().saturating_sub(self.excuse.last.into());
         let mut lists = self.passed_by.iter().take(count);
@@ -216,8 +215,9 @@ impl Pass {
     fn take_early(&mut self, writer: &Lost, (position, passed): (usize, Passed)) -> Option<(Lost, Redo)> {
         let mut reader = Lost { tried_before: Some(writer.place), ..self.open.remove(position)? };
         self.early_from = Some(position + 1);
-        let decision = Decision { is_lost: reader.answer.wait == Some(Wait::Edge), ..Decision::default() };
-        let request = Redo { comparison: Comparison::Early(passed), ..reader.request(decision) };
+        // At an edge, it is only ready if the operator has said that it is lost.
+        reader.is_known_lost |= reader.answer.wait == Some(Wait::Edge);
+        let request = Redo { comparison: Comparison::Early(passed), ..reader.request(Decision::default()) };
         Some((reader, request))
     }
 

@@ -136,7 +136,8 @@ impl Lost {
         self.answer.reads.is_empty() && !self.answer.items.iter().any(|write| write.commutes())
     }
 
-    fn updates(&self, item: Written) -> bool {
+    /// Returns whether it both reads and writes the item.
+    pub(super) fn updates(&self, item: Written) -> bool {
         self.answer.reads.contains(&item.as_read()) && item.as_read().conflicts_with_any(&self.answer.items)
     }
 
