@@ -80,6 +80,7 @@ pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, 
         "invoice" => {
             effects.apply(shared.set("n", seen + 1)).apply(data().item("order").set("n", seen)).emit(told(seen))
         }
+        "book" => effects.apply(shared.subtract("n", 1)).apply(data().item("order").set("n", amount)).emit(told(seen)),
         "pack" => {
             reads.get_item::<Stock>(&data(), "order").await?;
             effects.apply(data().item("order").set("n", 3)).emit(told(0))

@@ -317,3 +317,15 @@ async fn a_reader_needs_no_decision_if_a_swapped_neighbour_has_taken_its_place()
     race(&mut shop, &[(0, "take 1", -900), (1, "take 2", 250), (2, "take 3", -750)]).await;
     restore_same(&mut shop, &backup).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_event_that_was_passed_by_mistake_is_shown_as_overtaken() {
+    let (mut shop, backup) = shop().await;
+    // The last step finds the stock of the backup, so it seems to be the first.
+    race(&mut shop, &[(0, "add 1", 20), (1, "book 1", 0), (1, "book 2", 0)]).await;
+    shop.restore(&backup).await;
+    for _ in 0..2 {
+        let left = shop.find().await.run(&shop, |_| None).await.unwrap();
+        assert_eq!(Vec::from_iter(left.iter().map(|one| (&*one.answer.id, one.answer.is_overtaken))), [("1", true)]);
+    }
+}

@@ -45,6 +45,12 @@ impl Lost {
         (old.reads_differ, old.has_same_changes) = (new.reads_differ, new.has_same_changes);
     }
 
+    fn note_overtaken(&mut self) {
+        self.answer.is_overtaken = true;
+        self.answer.wait = Some(Wait::Differs);
+        self.answer.error = Some(Obstacle::Overtaken.error().to_owned());
+    }
+
     fn request(&mut self, decision: Decision) -> Redo {
         // The operator cannot have known of the events that have passed it in this run.
         if decision.accepts
@@ -82,7 +88,14 @@ impl Pass {
 
     /// Returns the events that are not done and those that are, each in their order.
     pub(super) fn end(self) -> (Vec<Lost>, Vec<Lost>) {
-        (self.waiting.into_events(), self.done.into_events())
+        let mut left = self.waiting.into_events();
+        for event in &mut left {
+            // Whatever has let the later event pass, the operator must know that `--accept` would undo it.
+            if event.behind.is_none() && event.answer.wait == Some(Wait::Differs) && self.done.has_overtaken(event) {
+                event.note_overtaken();
+            }
+        }
+        (left, self.done.into_events())
     }
 
     /// Returns all events, each with the one that will hold it back.
@@ -93,8 +106,7 @@ impl Pass {
             let is_overtaken =
                 event.passed_by.iter().flatten().any(|later| later.conflicts_with_any(&event.answer.items));
             if is_overtaken && event.answer.has_row && event.answer.wait != Some(Wait::Edge) {
-                let error = Some(Obstacle::Overtaken.error().to_owned());
-                event.answer = Answer { is_overtaken, error, wait: Some(Wait::Differs), ..event.answer };
+                event.note_overtaken();
             }
             if event.behind.is_some() || event.needs_operator() { self.waiting.add(event) } else { others.push(event) }
         }

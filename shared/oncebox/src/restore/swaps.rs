@@ -50,15 +50,23 @@ impl Done {
         self.by_place.insert(event.place, event);
     }
 
+    /// Returns whether a later event of its aggregate has set an item that this one sets.
+    pub(super) fn has_overtaken(&self, event: &Lost) -> bool {
+        self.after(event).any(|later| event.sets_same(later))
+    }
+
+    fn after(&self, event: &Lost) -> impl Iterator<Item = &Lost> {
+        self.by_place.range(event.place..).take(MAX_COMPARED).map(|(_, later)| later)
+    }
+
     /// Returns whether a swap can be the reason why this event reads other values, and waiting is unlikely to correct it.
     pub(super) fn explains_other_reads(&self, event: &Lost, open: &VecDeque<Lost>) -> bool {
         let earlier = self.by_place.range(..event.place).rev().take(MAX_COMPARED).map(|(_, other)| other);
-        let later = self.by_place.range(event.place..).take(MAX_COMPARED).map(|(_, other)| other);
-        if later.clone().any(|other| event.could_undo(other)) {
+        if self.after(event).any(|other| event.could_undo(other)) {
             return false;
         }
         let is_neighbour = |other: &&Lost| event.reads_from(other) && event.overlaps(other);
-        let done = Vec::from_iter(earlier.chain(later).filter(is_neighbour));
+        let done = Vec::from_iter(earlier.chain(self.after(event)).filter(is_neighbour));
         let open = Vec::from_iter(open.iter().take(MAX_COMPARED).filter(is_neighbour));
         let [raced_done, raced_open] =
             [&done, &open].map(|all| all.iter().filter(|other| other.has_raced(event)).count());
