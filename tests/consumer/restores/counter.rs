@@ -70,6 +70,8 @@ pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, 
         "number" => effects.apply(shared.set("n", seen + 1)).apply(own.set("n", seen)).emit(told(seen)),
         "quote" => effects.apply(own.set("n", seen)).emit(told(seen)),
         "mark" => effects.apply(shared.set("n", amount)).emit(told(amount)),
+        "settle" => effects.apply(shared.set("status", "paid")).emit(told(seen)),
+        "send" => effects.apply(shared.set("status", "shipped")).emit(told(0)),
         "ship" => effects.apply(data().item("order").set("n", 2)),
         "confirm" => {
             if amount > 0 {

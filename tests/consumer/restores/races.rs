@@ -329,3 +329,12 @@ async fn an_event_that_was_passed_by_mistake_is_shown_as_overtaken() {
         assert_eq!(Vec::from_iter(left.iter().map(|one| (&*one.answer.id, one.answer.is_overtaken))), [("1", true)]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_step_whose_reads_differ_too_does_not_pass_the_step_before() {
+    for (aggregate, error) in [(0, 20), (1, 20), (0, 2000), (1, 2000)] {
+        let (mut shop, backup) = shop().await;
+        race(&mut shop, &[(aggregate, "add 5", error), (0, "settle", 0), (0, "send", 0)]).await;
+        restore_same(&mut shop, &backup).await;
+    }
+}

@@ -30,6 +30,8 @@ pub struct Lost {
     /// The place of the event that `behind` names.
     pub(super) cause: Option<usize>,
     pub(super) retries: u8,
+    /// Whether a whole pass has not finished it.
+    pub(super) has_waited: bool,
     /// Whether the operator has said so of an event at an edge, which then holds for all its tries.
     pub(super) is_known_lost: bool,
     pub(super) behind_loss: Option<String>,
@@ -57,7 +59,7 @@ pub(super) struct Excuse {
     pub(super) last: bool,
     /// All of them, unless the consumer finds that it could undo their writes.
     pub(super) swapped: bool,
-    /// The items that it reads and that have just changed. If its result fits now, it builds on their writes and undoes none.
+    /// The items that it reads and that have just changed. If its result fits now, it has probably followed their writes.
     pub(super) lacked: Vec<Written>,
 }
 
@@ -72,6 +74,7 @@ impl Lost {
             place: 0,
             cause: None,
             retries: 0,
+            has_waited: false,
             is_known_lost: false,
             behind_loss: None,
             is_left_out: false,

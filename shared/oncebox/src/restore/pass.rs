@@ -90,6 +90,7 @@ impl Pass {
     pub(super) fn end(self) -> (Vec<Lost>, Vec<Lost>) {
         let mut left = self.waiting.into_events();
         for event in &mut left {
+            event.has_waited = true;
             // Whatever has let the later event pass, the operator must know that `--accept` would undo it.
             if event.behind.is_none() && event.answer.wait == Some(Wait::Differs) && self.done.has_overtaken(event) {
                 event.note_overtaken();
@@ -163,7 +164,11 @@ impl Pass {
                 break;
             }
             let can_end_a_wait = self.waiting.is_passed_by(&event) || self.waiting.after(&event).next().is_some();
-            request.push(event.request(decision.unwrap_or_default()));
+            let mut redo = event.request(decision.unwrap_or_default());
+            if self.waiting.demands_same_reads(&event) {
+                redo.comparison = Comparison::Early(Passed::default());
+            }
+            request.push(redo);
             events.push(event);
             // The events that it passes or releases get their next try before any other write.
             if can_end_a_wait {
