@@ -338,3 +338,13 @@ async fn a_step_whose_reads_differ_too_does_not_pass_the_step_before() {
         restore_same(&mut shop, &backup).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_credit_passes_the_events_behind_the_debit_that_needs_it() {
+    for (next, error) in [("debit 1", 20), ("take 1", 20), ("take 1", 2000)] {
+        let (mut shop, backup) = shop().await;
+        shop.is_fifo = true;
+        race(&mut shop, &[(0, "add 20", error), (1, "debit 25", 0), (1, next, 0)]).await;
+        restore_same(&mut shop, &backup).await;
+    }
+}

@@ -64,7 +64,16 @@ impl Lost {
     /// Returns whether the writes of a later event can end its wait.
     fn may_need(&self, later: &Self) -> bool {
         let shows_no_cause = self.answer.items.is_empty() && !self.lacks_something();
-        shows_no_cause || later.answer.items.is_empty() || self.shares_item(later, &[])
+        shows_no_cause
+            || later.answer.items.is_empty()
+            || self.shares_item(later, &[])
+            || self.condition_may_need(later)
+    }
+
+    /// Returns whether a neighbour writes an item for which this event has a condition, like a credit after a debit.
+    fn condition_may_need(&self, later: &Self) -> bool {
+        let is_changed = self.answer.items.iter().any(|item| item.as_read().conflicts_with_any(&later.answer.items));
+        self.answer.wait.is_none() && self.answer.has_condition && self.is_near(later) && is_changed
     }
 
     fn items_read_from(&self, writer: &Self) -> Vec<Written> {
@@ -221,12 +230,7 @@ impl Waiting {
     /// Returns the events that get another try after this one. A failed neighbour needs it before the next takes what it lacks.
     fn passed_by(&self, event: &Lost) -> impl Iterator<Item = &Lost> {
         let earlier = self.aside.range(..event.place).rev().take(MAX_COMPARED).map(|(_, earlier)| earlier);
-        let failed = earlier.filter(|earlier| {
-            let is_changed =
-                earlier.answer.items.iter().any(|item| item.as_read().conflicts_with_any(&event.answer.items));
-            earlier.answer.wait.is_none() && earlier.answer.has_condition && earlier.is_near(event) && is_changed
-        });
-        self.linked(event).chain(failed)
+        self.linked(event).chain(earlier.filter(|earlier| earlier.condition_may_need(event)))
     }
 
     /// Returns the earlier events that are not done, and whose order with this one matters.
@@ -258,12 +262,13 @@ impl Waiting {
         let linked = self.linked(event);
         let linked =
             linked.filter(|earlier| !self.cause_of(earlier).lacks_something() || earlier.entity() == event.entity());
-        // The write that a swapped reader lacks also passes the events that wait behind that reader.
+        // The write that a swapped reader or debit lacks also passes the events that wait behind it.
         let linked = linked.map(|earlier| {
             let cause = self.cause_of(earlier);
             let overtakes = event.passes_for_good(earlier) && event.entity() == earlier.entity();
             let may_be_swapped = cause.answer.has_same_changes || (cause.may_be_swapped_near(event) && !overtakes);
-            let is_needed = may_be_swapped && (event.answer.has_call || cause.shares_item(event, &[]));
+            let is_needed = (may_be_swapped && (event.answer.has_call || cause.shares_item(event, &[])))
+                || (cause.condition_may_need(event) && !overtakes);
             if is_needed && !earlier.shares_queue(event) && !earlier.needs_operator() { cause } else { earlier }
         });
         let holder = linked.chain(self.interfering(event)).find(|earlier| self.holds_back(earlier, event));
