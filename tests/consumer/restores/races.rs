@@ -348,3 +348,13 @@ async fn a_credit_passes_the_events_behind_the_debit_that_needs_it() {
         restore_same(&mut shop, &backup).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_swap_explains_other_reads_within_a_fifo_group() {
+    let (mut shop, backup) = shop().await;
+    shop.is_fifo = true;
+    shop.set("stock", 500);
+    race(&mut shop, &[(0, "add 1", 0), (0, "add 1", 0), (0, "raise 1", 0)]).await;
+    shop.restore(&backup).await;
+    assert_eq!(redo_with_failures(&shop, "", 0).await, 1);
+}

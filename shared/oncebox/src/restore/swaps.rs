@@ -85,6 +85,7 @@ impl Done {
             (1, 1..) | (2.., _) => true,
             (0, 2..) if is_last_chance => true,
             _ if self.follows_race(event) => true,
+            _ if done.iter().chain(&open).all(|other| other.shares_queue(event)) => false,
             // It was tried before and after its only neighbour.
             _ if done.iter().chain(&open).all(|other| event.tried_before == Some(other.place)) => false,
             _ => done.iter().any(|other| other.can_excuse(event, &done)),
