@@ -358,3 +358,10 @@ async fn no_swap_explains_other_reads_within_a_fifo_group() {
     shop.restore(&backup).await;
     assert_eq!(redo_with_failures(&shop, "", 0).await, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_swapped_reader_leaves_the_steps_of_an_order_their_places() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(0, "take 1", 12), (0, "book 1", 0), (0, "book 2", 0), (1, "take 1", -20)]).await;
+    assert_eq!(restore_same(&mut shop, &backup).await, []);
+}

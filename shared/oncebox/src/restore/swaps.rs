@@ -105,7 +105,9 @@ impl Done {
 impl Lost {
     /// Returns whether this event stores or decides something else, unless it keeps its first order with the writer.
     pub(super) fn needs_first_order_with(&self, writer: &Self) -> bool {
-        let depends_on_it = !self.answer.has_same_changes || (self.sets_same(writer) && self.is_chained_to(writer));
+        let sets_unread_item = self.answer.items.iter().any(|write| !write.commutes() && !self.updates(*write));
+        let can_be_overtaken = sets_unread_item || self.sets_same(writer);
+        let depends_on_it = !self.answer.has_same_changes || (can_be_overtaken && self.is_chained_to(writer));
         self.answer.has_data && depends_on_it && self.reads_from(writer) && self.is_concurrent(writer)
     }
 
