@@ -331,11 +331,14 @@ async fn an_event_that_was_passed_by_mistake_is_shown_as_overtaken() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_step_whose_reads_differ_too_does_not_pass_the_step_before() {
-    for (aggregate, error) in [(0, 20), (1, 20), (0, 2000), (1, 2000)] {
+async fn the_write_that_a_step_has_lacked_does_not_let_it_undo_the_next_step() {
+    for (aggregate, step) in [(0, "add 5"), (1, "add 5"), (1, "raise 5"), (1, "count 5")] {
         let (mut shop, backup) = shop().await;
-        race(&mut shop, &[(aggregate, "add 5", error), (0, "settle", 0), (0, "send", 0)]).await;
-        restore_same(&mut shop, &backup).await;
+        race(&mut shop, &[(aggregate, step, 20), (0, "settle", 0), (0, "send", 0)]).await;
+        shop.restore(&backup).await;
+        let left = shop.find().await.run(&shop, |_| None).await.unwrap();
+        assert!(left.iter().all(|one| one.answer.is_overtaken || one.behind.is_some()), "{left:?}");
+        assert_eq!(shop.memory.items("data")[0]["status"].as_s().unwrap(), "shipped", "{step}");
     }
 }
 

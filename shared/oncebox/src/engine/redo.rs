@@ -94,8 +94,7 @@ impl Delivery<'_> {
         if let Comparison::Early(passed) = &notes.comparison {
             let is_same = old.is_some_and(|old| (old.saw, old.wrote) == (receipt.saw, receipt.wrote));
             if !is_same || !passed.allows(&notes.items, &notes.reads, &notes.updates) {
-                let other_result = old.and_then(|old| difference(old, receipt, &notes.comparison));
-                return other_result.or(Some(Obstacle::OtherResult));
+                return Some(Obstacle::OtherResult);
             }
         }
         // If the row does not say that the event has had writes, only its first order shows that it needs none.

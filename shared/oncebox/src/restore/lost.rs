@@ -30,8 +30,6 @@ pub struct Lost {
     /// The place of the event that `behind` names.
     pub(super) cause: Option<usize>,
     pub(super) retries: u8,
-    /// Whether a whole pass has not finished it.
-    pub(super) has_waited: bool,
     /// Whether the operator has said so of an event at an edge, which then holds for all its tries.
     pub(super) is_known_lost: bool,
     pub(super) behind_loss: Option<String>,
@@ -60,6 +58,7 @@ pub(super) struct Excuse {
     /// All of them, unless the consumer finds that it could undo their writes.
     pub(super) swapped: bool,
     /// The items that it reads and that have just changed. If its result fits now, it has probably followed their writes.
+    /// An event that emits data has no such excuse, because its reads show whether it has found its first place.
     pub(super) lacked: Vec<Written>,
 }
 
@@ -74,7 +73,6 @@ impl Lost {
             place: 0,
             cause: None,
             retries: 0,
-            has_waited: false,
             is_known_lost: false,
             behind_loss: None,
             is_left_out: false,

@@ -66,7 +66,7 @@ impl Lost {
         let passed_by = certain.flatten().copied().collect();
         let swapped_with = lists
             .flatten()
-            .filter(|write| !self.excuse.lacked.contains(&write.as_read()))
+            .filter(|write| self.answer.has_data || !self.excuse.lacked.contains(&write.as_read()))
             .chain(self.followed.iter().filter(|_| !decision.accepts))
             .copied()
             .collect();
@@ -90,7 +90,6 @@ impl Pass {
     pub(super) fn end(self) -> (Vec<Lost>, Vec<Lost>) {
         let mut left = self.waiting.into_events();
         for event in &mut left {
-            event.has_waited = true;
             // Whatever has let the later event pass, the operator must know that `--accept` would undo it.
             if event.behind.is_none() && event.answer.wait == Some(Wait::Differs) && self.done.has_overtaken(event) {
                 event.note_overtaken();
@@ -164,11 +163,7 @@ impl Pass {
                 break;
             }
             let can_end_a_wait = self.waiting.is_passed_by(&event) || self.waiting.after(&event).next().is_some();
-            let mut redo = event.request(decision.unwrap_or_default());
-            if self.waiting.demands_same_reads(&event) {
-                redo.comparison = Comparison::Early(Passed::default());
-            }
-            request.push(redo);
+            request.push(event.request(decision.unwrap_or_default()));
             events.push(event);
             // The events that it passes or releases get their next try before any other write.
             if can_end_a_wait {

@@ -131,16 +131,6 @@ impl Waiting {
             && self.concerning(reader).all(|cause| cause.may_be_swapped_near(reader))
     }
 
-    /// Returns whether this event would set the item of a waiting reader, and must first show that it has preceded that one.
-    /// A later pass does not demand this, because a stored time or id also makes reads differ.
-    pub(super) fn demands_same_reads(&self, event: &Lost) -> bool {
-        let can_show_it = event.answer.began_at.is_some() && event.answer.has_data && !event.answer.has_call;
-        can_show_it
-            && !event.has_waited
-            && matches!(event.comparison, Comparison::Usual)
-            && self.linked(event).any(|earlier| earlier.answer.reads_differ && earlier.sets_same(event))
-    }
-
     pub(super) fn after(&self, event: &Lost) -> impl Iterator<Item = &Lost> {
         self.aside.range(event.place..).take(MAX_COMPARED).map(|(_, later)| later)
     }
