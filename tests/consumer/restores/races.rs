@@ -368,3 +368,12 @@ async fn a_swapped_reader_leaves_the_steps_of_an_order_their_places() {
     race(&mut shop, &[(0, "take 1", 12), (0, "book 1", 0), (0, "book 2", 0), (1, "take 1", -20)]).await;
     assert_eq!(restore_same(&mut shop, &backup).await, []);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_overtaken_event_keeps_holding_back_its_aggregate() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(0, "add 1", 7), (1, "book 1", 0), (1, "book 2", 0), (1, "invoice", 0)]).await;
+    shop.restore(&backup).await;
+    let left = shop.find().await.run(&shop, |_| None).await.unwrap();
+    assert_eq!(Vec::from_iter(left.iter().map(|one| one.behind.as_deref())), [None, Some("1")]);
+}

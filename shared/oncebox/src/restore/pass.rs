@@ -33,6 +33,7 @@ impl Lost {
     }
 
     fn note_failure(&mut self, new: Answer) {
+        let stays_overtaken = self.answer.is_overtaken && new.wait == Some(Wait::Differs);
         let old = &mut self.answer;
         // A handler that fails does not say what it would write.
         if !new.items.is_empty() || new.wait == Some(Wait::Differs) {
@@ -43,6 +44,9 @@ impl Lost {
         old.reads = Vec::from_iter(BTreeSet::from_iter(old.reads.drain(..).chain(new.reads)));
         (old.error, old.is_outage, old.wait, old.is_overtaken) = (new.error, new.is_outage, new.wait, new.is_overtaken);
         (old.reads_differ, old.has_same_changes) = (new.reads_differ, new.has_same_changes);
+        if stays_overtaken {
+            self.note_overtaken();
+        }
     }
 
     fn note_overtaken(&mut self) {
