@@ -303,12 +303,9 @@ async fn a_reader_waits_for_the_assignment_that_it_has_seen() {
 #[tokio::test(start_paused = true)]
 async fn a_copy_does_not_pass_a_postponed_write() {
     let (mut shop, backup) = shop().await;
-    race(&mut shop, &[(0, "take 1", 0), (1, "take 2", 0), (2, "add 5", 0), (3, "copy", 0)]).await;
-    let before = shop.memory.items("data");
-    shop.restore(&backup).await;
-    assert_eq!(shop.deliver(&shop.kept[2], 1).await, "applied");
-    redo(&shop).await;
-    assert_eq!(shop.memory.items("data"), before);
+    race(&mut shop, &[(0, "add 32", 5), (1, "add 6", -5), (0, "raise 36", 18), (2, "add 1", -19)]).await;
+    race(&mut shop, &[(2, "raise 34", -8), (0, "raise 24", 14), (0, "copy", 17)]).await;
+    restore_same(&mut shop, &backup).await;
 }
 
 #[tokio::test(start_paused = true)]
