@@ -6,8 +6,8 @@ use oncebox::restore::{Doubt, Wait};
 use oncebox_testing::{SqsBatch, text};
 use serde_json::{Value, json};
 
-use super::counter::{body, redo, restore_same, sell, send, shop, step};
-use super::shop::{dated, event, wait};
+use super::counter::{body, redo, restore_same, send, shop};
+use super::shop::{event, wait};
 use super::{done, lost, waiting};
 
 #[tokio::test(start_paused = true)]
@@ -139,17 +139,6 @@ async fn writes_by_hand_put_no_earlier_event_in_doubt() {
     wait(Duration::from_secs(1)).await;
     assert_eq!(shop.redo().await.len(), 1);
     assert_eq!((shop.decide("1", done()).await, redo(&shop).await), (vec![], vec![]));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_condition_without_an_inbox_row_is_named_if_its_order_matters() {
-    let (mut shop, backup) = shop().await;
-    shop.configure = |builder| builder.remember_in_items_only().on_type("Step", step).on_type("sell", sell);
-    let late = dated(&body(1, "sell"), shop.database.now() - Duration::from_secs(30));
-    send(&mut shop, &["add 5"]).await;
-    assert_eq!(shop.send_body(late).await, "applied");
-    shop.restore(&backup).await;
-    assert_eq!(redo(&shop).await, [(1, Doubt::UnknownOrder)]);
 }
 
 #[tokio::test(start_paused = true)]

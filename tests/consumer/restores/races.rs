@@ -25,7 +25,7 @@ async fn race(shop: &mut Shop, steps: &[(u8, &str, i64)]) {
 }
 
 /// Runs the command while the redo of an event fails so often, and returns how many events wait.
-async fn redo_with_failures(shop: &Shop, id: &'static str, failures: u32) -> usize {
+pub(super) async fn redo_with_failures(shop: &Shop, id: &'static str, failures: u32) -> usize {
     let restore = shop.find().await;
     FAILURES.set((id, failures));
     let left = restore.run(shop, |_| None).await.unwrap();

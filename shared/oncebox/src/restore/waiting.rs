@@ -89,6 +89,11 @@ impl Lost {
             && !self.answer.has_condition
     }
 
+    /// Returns whether a false condition could finish it, because no receipt says that it has had a write.
+    fn has_unchecked_condition(&self) -> bool {
+        self.answer.has_condition && !self.answer.has_row
+    }
+
     /// Returns whether it reads other values, and letting the later event pass is not worth the risk.
     fn gains_nothing_from(&self, later: &Self) -> bool {
         let items = &self.answer.items;
@@ -285,6 +290,7 @@ impl Waiting {
         let has_other_cause = earlier.answer.is_outage
             || self.after_failure.contains(&earlier.place)
             || earlier.gains_nothing_from(later)
+            || (earlier.fails_by_itself() && later.has_unchecked_condition())
             || (self.postponed.contains(&earlier.place) && later.only_copies_from(earlier))
             || self.first_question.is_some_and(|first| first < earlier.place);
         let is_in_order =

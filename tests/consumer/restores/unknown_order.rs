@@ -1,0 +1,42 @@
+//! A sale without an inbox row needs the credit before it, and no receipt says so.
+
+use std::time::Duration;
+
+use oncebox::restore::Doubt;
+
+use super::counter::{body, redo, sell, send, shop, step};
+use super::races::redo_with_failures;
+use super::shop::{Backup, Shop, dated};
+
+async fn shop_without_rows() -> (Shop, Backup) {
+    let (mut shop, backup) = shop().await;
+    shop.configure = |builder| builder.remember_in_items_only().on_type("Step", step).on_type("sell", sell);
+    (shop, backup)
+}
+
+/// Sends a sale that has waited in its queue for so many seconds.
+async fn send_sale(shop: &mut Shop, age: u64) -> &'static str {
+    shop.send_body(dated(&body(shop.kept.len(), "sell"), shop.database.now() - Duration::from_secs(age))).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sale_that_has_waited_in_its_queue_is_named() {
+    let (mut shop, backup) = shop_without_rows().await;
+    send(&mut shop, &["add 5"]).await;
+    assert_eq!(send_sale(&mut shop, 30).await, "applied");
+    shop.restore(&backup).await;
+    assert_eq!(redo(&shop).await, [(1, Doubt::UnknownOrder)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sale_does_not_pass_a_credit_that_fails() {
+    for failures in [3, 4, 30] {
+        let (mut shop, backup) = shop_without_rows().await;
+        send(&mut shop, &["add 5"]).await;
+        assert_eq!(send_sale(&mut shop, 0).await, "applied");
+        shop.restore(&backup).await;
+        redo_with_failures(&shop, "0", failures).await;
+        redo(&shop).await;
+        assert_eq!(shop.n("stock"), 3, "{failures}");
+    }
+}
