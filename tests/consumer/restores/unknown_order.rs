@@ -40,3 +40,13 @@ async fn a_sale_does_not_pass_a_credit_that_fails() {
         assert_eq!(shop.n("stock"), 3, "{failures}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_sale_is_named_if_a_clock_can_have_put_a_credit_before_it() {
+    let (mut shop, backup) = shop_without_rows().await;
+    assert_eq!(send_sale(&mut shop, 0).await, "stale");
+    send(&mut shop, &["add 5"]).await;
+    shop.shift_receipt("1", -3);
+    shop.restore(&backup).await;
+    assert_eq!(redo(&shop).await, [(0, Doubt::UnknownOrder)]);
+}

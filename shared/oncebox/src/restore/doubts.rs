@@ -4,8 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use jiff::SignedDuration;
 use serde::Serialize;
 
+use super::timing::NEAR;
 use super::{Lost, Restore};
 use crate::inbox::{Difference, Written};
 
@@ -20,28 +22,57 @@ pub enum Doubt {
     OtherData,
     /// A later event has written one of its items first.
     OtherOrder,
-    /// It has no inbox row, so it can have followed a later event that uses its items.
+    /// It has no inbox row, so its order with another event that uses its items is a guess.
     UnknownOrder,
 }
 
-/// The latest places of the events that have written each item, and each table.
+/// The latest places or times of the events that have written each item, and each table.
 #[derive(Default)]
-struct Writers {
-    of_item: BTreeMap<Written, usize>,
-    of_table: BTreeMap<Written, usize>,
+struct Writers<P = usize> {
+    of_item: BTreeMap<Written, P>,
+    of_table: BTreeMap<Written, P>,
 }
 
-impl Writers {
-    fn add(&mut self, write: Written, place: usize) {
+impl<P: Ord + Copy> Writers<P> {
+    fn add(&mut self, write: Written, place: P) {
         for latest in [self.of_item.entry(write), self.of_table.entry(write.of_any_item())] {
             latest.and_modify(|latest| *latest = place.max(*latest)).or_insert(place);
         }
     }
 
     /// Returns whether an event after this place has a write that conflicts with this one.
-    fn has_later(&self, write: Written, place: usize) -> bool {
+    fn has_later(&self, write: Written, place: P) -> bool {
         let places = if write.item().is_some() { &self.of_item } else { &self.of_table };
         write.rivals().chain([write.of_any_item()]).any(|other| places.get(&other) > Some(&place))
+    }
+}
+
+/// The events that have used each item.
+#[derive(Default)]
+struct Users {
+    places: Writers,
+    receipts: Writers<SignedDuration>,
+}
+
+impl Users {
+    fn new(events: &[Lost]) -> Self {
+        let mut users = Self::default();
+        for event in events {
+            for item in event.uses() {
+                users.places.add(item, event.place);
+                if event.answer.has_row {
+                    users.receipts.add(item, event.answer.first_at.as_duration());
+                }
+            }
+        }
+        users
+    }
+
+    /// Returns whether an event without a row can have had another order with one of them. Its queue can have delayed it for
+    /// any time, and clocks can have swapped it with an earlier neighbour.
+    fn may_be_swapped_with(&self, event: &Lost) -> bool {
+        let earliest = event.answer.first_at.as_duration() - NEAR;
+        event.uses().any(|item| self.places.has_later(item, event.place) || self.receipts.has_later(item, earliest))
     }
 }
 
@@ -52,11 +83,9 @@ impl Restore {
     pub fn doubts(&self) -> Vec<(&Lost, Doubt)> {
         let mut events = Vec::from_iter(&self.committed);
         events.sort_by_key(|event| (event.turn, event.answer.at, event.place));
-        let [mut checked, mut unchecked, mut all]: [Writers; 3] = Default::default();
+        let [mut checked, mut unchecked]: [Writers; 2] = Default::default();
         let (mut doubts, mut last_writers) = (Vec::new(), BTreeMap::<Written, &Lost>::new());
-        for event in &events {
-            event.uses().for_each(|write| all.add(write, event.place));
-        }
+        let users = Users::new(&self.committed);
         events.retain(|event| !event.answer.redone.as_ref().is_some_and(|redone| redone.settled));
         for event @ Lost { answer, place, .. } in events {
             // An assignment can leave an item as it was, so a handler that finds the same item proves nothing about it.
@@ -85,7 +114,7 @@ impl Restore {
                 }
                 Some(Some(Difference::Data)) => Some(Doubt::OtherData),
                 _ if answer.has_row => None,
-                _ => event.uses().any(|item| all.has_later(item, *place)).then_some(Doubt::UnknownOrder),
+                _ => users.may_be_swapped_with(event).then_some(Doubt::UnknownOrder),
             };
             doubts.extend(doubt.map(|doubt| (event, doubt)));
             for write in &answer.items {
