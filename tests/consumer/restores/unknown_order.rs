@@ -6,7 +6,7 @@ use oncebox::restore::Doubt;
 
 use super::counter::{body, redo, sell, send, shop, step};
 use super::races::redo_with_failures;
-use super::shop::{Backup, Shop, dated};
+use super::shop::{Backup, Shop, dated, wait};
 
 async fn shop_without_rows() -> (Shop, Backup) {
     let (mut shop, backup) = shop().await;
@@ -49,4 +49,36 @@ async fn a_sale_is_named_if_a_clock_can_have_put_a_credit_before_it() {
     shop.shift_receipt("1", -3);
     shop.restore(&backup).await;
     assert_eq!(redo(&shop).await, [(0, Doubt::UnknownOrder)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_command_names_a_sale_that_was_redone_before() {
+    for is_from_queue in [false, true] {
+        let (mut shop, backup) = shop_without_rows().await;
+        send(&mut shop, &["add 5"]).await;
+        assert_eq!(send_sale(&mut shop, 30).await, "applied");
+        shop.restore(&backup).await;
+        if is_from_queue {
+            assert_eq!(shop.deliver(&shop.kept[1], 1).await, "stale");
+        } else {
+            assert_eq!(redo_with_failures(&shop, "0", 30).await, 1);
+        }
+        for _ in 0..2 {
+            assert_eq!(redo(&shop).await, [(1, Doubt::UnknownOrder)]);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_command_names_a_sale_whose_order_is_certain() {
+    let (mut shop, _) = shop_without_rows().await;
+    assert_eq!(send_sale(&mut shop, 0).await, "stale");
+    let backup = shop.backup().await;
+    send(&mut shop, &["set 15"]).await;
+    wait(Duration::from_secs(30)).await;
+    assert_eq!(send_sale(&mut shop, 0).await, "applied");
+    shop.restore(&backup).await;
+    for _ in 0..2 {
+        assert_eq!((redo(&shop).await, shop.n("stock")), (vec![], 3));
+    }
 }

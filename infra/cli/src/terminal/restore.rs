@@ -150,7 +150,7 @@ fn describe(doubt: Doubt) -> (&'static str, &'static str) {
         }
         _ => (
             "unknown order",
-            "without an inbox row, its order with other events of its items is a guess; only this command lists it",
+            "without an inbox row, its order with other events of its items is a guess; note it now, because later commands list it only if it occurred after the backup",
         ),
     }
 }

@@ -202,12 +202,23 @@ impl RedoRequest<'_> {
         let is_lost = |(answer, verdict): &(Answer, Verdict)| {
             answer.has_row || answer.wait.is_some() || matches!(verdict, Verdict::Applied | Verdict::Transient(_))
         };
+        let (lost, others): (Vec<_>, Vec<_>) = answers.into_iter().partition(is_lost);
+        for (answer, verdict) in others {
+            // Its item has it, although the backup cannot have had it.
+            if with_committed && verdict == Verdict::Duplicate && self.is_in_span(answer.first_at) {
+                committed.push(Answer { is_committed: true, ..answer });
+            }
+        }
         committed.retain(|answer| {
             answer.is_committed
                 && (!answer.items.is_empty()
                     || answer.redone.as_ref().is_some_and(|redone| redone.difference.is_some()))
         });
-        Ok(answers.into_iter().filter(is_lost).map(|(answer, _)| answer).chain(committed).collect())
+        Ok(lost.into_iter().map(|(answer, _)| answer).chain(committed).collect())
+    }
+
+    fn is_in_span(&self, time: Timestamp) -> bool {
+        self.processor.committer.restore_spans.latest().is_some_and(|(from, until)| from < time && time <= until)
     }
 
     /// Returns what a redo would do now. An event at an edge names its items too, so that only their users wait for it.

@@ -77,12 +77,13 @@ impl Users {
 }
 
 impl Restore {
-    /// Returns the redone events whose items can differ from the old tables, in their first order. The receipts keep those of
+    /// Returns the redone events whose items can differ from the old tables, in their first order. It includes those of
     /// earlier commands. Call it after [`forecast`](Self::forecast) or [`redo`](Self::redo).
     #[must_use]
     pub fn doubts(&self) -> Vec<(&Lost, Doubt)> {
         let mut events = Vec::from_iter(&self.committed);
-        events.sort_by_key(|event| (event.turn, event.answer.at, event.place));
+        // Without a row, nothing says when an earlier command has redone an event.
+        events.sort_by_key(|event| (event.turn, !event.answer.has_row, event.answer.at, event.place));
         let [mut checked, mut unchecked]: [Writers; 2] = Default::default();
         let (mut doubts, mut last_writers) = (Vec::new(), BTreeMap::<Written, &Lost>::new());
         let users = Users::new(&self.committed);
