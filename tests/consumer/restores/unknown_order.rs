@@ -82,3 +82,14 @@ async fn no_command_names_a_sale_whose_order_is_certain() {
         assert_eq!((redo(&shop).await, shop.n("stock")), (vec![], 3));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_sale_from_the_queue_is_named_if_it_has_passed_a_credit() {
+    let (mut shop, backup) = shop_without_rows().await;
+    send(&mut shop, &["add 5"]).await;
+    wait(Duration::from_secs(30)).await;
+    assert_eq!(send_sale(&mut shop, 0).await, "applied");
+    shop.restore(&backup).await;
+    assert_eq!(shop.deliver(&shop.kept[1], 1).await, "stale");
+    assert_eq!(redo(&shop).await, [(1, Doubt::UnknownOrder)]);
+}

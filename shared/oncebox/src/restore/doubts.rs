@@ -2,6 +2,7 @@
 //!
 //! It looks only at what was committed, so it does not depend on the rules by which events wait.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use jiff::SignedDuration;
@@ -52,6 +53,8 @@ impl<P: Ord + Copy> Writers<P> {
 struct Users {
     places: Writers,
     receipts: Writers<SignedDuration>,
+    /// The earliest places that this command has redone, and that a copy from a queue can therefore have passed.
+    passed: Writers<Reverse<usize>>,
 }
 
 impl Users {
@@ -60,6 +63,9 @@ impl Users {
         for event in events {
             for item in event.uses() {
                 users.places.add(item, event.place);
+                if event.turn.is_some() {
+                    users.passed.add(item, Reverse(event.place));
+                }
                 if event.answer.has_row {
                     users.receipts.add(item, event.answer.first_at.as_duration());
                 }
@@ -72,7 +78,11 @@ impl Users {
     /// any time, and clocks can have swapped it with an earlier neighbour.
     fn may_be_swapped_with(&self, event: &Lost) -> bool {
         let earliest = event.answer.first_at.as_duration() - NEAR;
-        event.uses().any(|item| self.places.has_later(item, event.place) || self.receipts.has_later(item, earliest))
+        event.uses().any(|item| {
+            self.places.has_later(item, event.place)
+                || self.receipts.has_later(item, earliest)
+                || (event.turn.is_none() && self.passed.has_later(item, Reverse(event.place)))
+        })
     }
 }
 
