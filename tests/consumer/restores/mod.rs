@@ -199,6 +199,19 @@ async fn a_call_is_repeated_with_the_key_that_succeeded() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_overtaken_call_takes_its_response_and_the_acceptance_together() {
+    let mut shop = Shop::new();
+    let backup = shop.backup().await;
+    shop.send_body(event("Set", "1", json!({"call": true}))).await;
+    wait(DAY * 2).await;
+    shop.send("Set", "2").await;
+    shop.restore(&backup).await;
+    assert_eq!(shop.deliver(&shop.kept[1], 1).await, "applied");
+    assert_eq!((shop.decide("1", response(200)).await.len(), shop.n("last")), (1, 2));
+    assert_eq!((shop.decide("1", Decision { accepts: true, ..response(200) }).await, shop.n("last")), (vec![], 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_call_without_a_valid_key_waits_for_its_response() {
     for has_key in [true, false] {
         let mut shop = Shop::new();

@@ -183,6 +183,7 @@ impl Pass {
         untried.into_iter().rev().for_each(|event| self.open.push_front(event));
         let mut answers = answers.into_iter();
         for mut event in events {
+            let lacked_response = event.answer.wait == Some(Wait::Response);
             match (answers.next(), self.early_from.take()) {
                 (Some(answer @ Answer { error: None, .. }), _) => {
                     self.finish(event, answer);
@@ -195,7 +196,10 @@ impl Pass {
                 (Some(answer), None) => event.note_failure(answer),
                 (None, None) => event.answer.error = Some("the consumer has not answered for it".to_owned()),
             }
-            if event.answer.wait.is_none() && event.retries < RETRIES_IN_PLACE {
+            if lacked_response && event.answer.is_overtaken {
+                // Only the response shows the writes of a call, and the operator may have accepted their order too.
+                self.open.push_front(event);
+            } else if event.answer.wait.is_none() && event.retries < RETRIES_IN_PLACE {
                 event.retries += 1;
                 self.open.push_front(event);
             } else {
