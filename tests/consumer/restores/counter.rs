@@ -125,10 +125,16 @@ async fn pay(step: Message<Value>, reads: Reads) -> Result<Either<Effects, HttpC
     Ok(Either::Right(call.then(book)))
 }
 
+/// Calls the provider, and then sets the status of the order.
+async fn dispatch(step: Message<Value>) -> Result<HttpCall, HandlerError> {
+    let call = HttpCall::idempotent(Request::post("/capture").json(&json!({"account": step.id()}))?, DAY);
+    Ok(call.then(async |_, _| Ok(Effects::new().apply(data().item("order").set("n", 9)))))
+}
+
 /// Returns an event of an aggregate of its own, for a step such as `add 5`.
 pub(super) fn body(id: usize, step: &str) -> String {
     let (name, amount) = step.split_once(' ').unwrap_or((step, "0"));
-    let kind = if ["insert", "sell", "tag", "pay"].contains(&name) { name } else { "Step" };
+    let kind = if ["insert", "sell", "tag", "pay", "dispatch"].contains(&name) { name } else { "Step" };
     let data = json!({"name": name, "amount": amount.parse::<i64>().unwrap()});
     let mut event: Value = event(kind, &id.to_string(), data).parse().unwrap();
     event["subject"] = json!(id.to_string());
@@ -137,8 +143,14 @@ pub(super) fn body(id: usize, step: &str) -> String {
 
 pub(super) async fn shop() -> (Shop, Backup) {
     let mut shop = Shop::new();
-    shop.configure =
-        |builder| builder.on_type("Step", step).on_type("insert", insert).on_type("tag", tag).on_type("pay", pay);
+    shop.configure = |builder| {
+        builder
+            .on_type("Step", step)
+            .on_type("insert", insert)
+            .on_type("tag", tag)
+            .on_type("pay", pay)
+            .on_type("dispatch", dispatch)
+    };
     shop.set("stock", 10);
     let backup = shop.backup().await;
     (shop, backup)

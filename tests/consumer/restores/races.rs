@@ -374,3 +374,10 @@ async fn an_overtaken_event_keeps_holding_back_its_aggregate() {
     let left = shop.find().await.run(&shop, |_| None).await.unwrap();
     assert_eq!(Vec::from_iter(left.iter().map(|one| one.behind.as_deref())), [None, Some("1")]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_call_does_not_pass_a_postponed_step_of_its_order() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(0, "book 1", 0), (1, "book 2", 0), (1, "pay 3", -13), (0, "dispatch", 0)]).await;
+    restore_same(&mut shop, &backup).await;
+}

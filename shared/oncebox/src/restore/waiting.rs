@@ -149,7 +149,13 @@ impl Waiting {
     pub(super) fn is_due_before(&self, next: Option<&Lost>) -> bool {
         let Some(next) = next else { return !self.postponed.is_empty() };
         let mut earlier = self.postponed.range(..next.place).filter_map(|place| self.aside.get(place));
-        earlier.any(|event| !next.is_concurrent(event) || next.passes_for_good(event))
+        // A call shows its writes only afterwards, and without emitted data it would not notice a wrong place.
+        let is_blind_call = next.answer.has_call && !next.answer.has_data;
+        earlier.any(|event| {
+            !next.is_concurrent(event)
+                || next.passes_for_good(event)
+                || (is_blind_call && next.entity() == event.entity())
+        })
     }
 
     /// Removes the oldest postponed event.
