@@ -58,7 +58,6 @@ pub(super) struct Excuse {
     /// All of them, unless the consumer finds that it could undo their writes.
     pub(super) swapped: bool,
     /// The items that it reads and that have just changed. If its result fits now, it has probably followed their writes.
-    /// An event that emits data has no such excuse, because its reads show whether it has found its first place.
     pub(super) lacked: Vec<Written>,
 }
 

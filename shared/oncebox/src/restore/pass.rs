@@ -70,7 +70,7 @@ impl Lost {
         let passed_by = certain.flatten().copied().collect();
         let swapped_with = lists
             .flatten()
-            .filter(|write| self.answer.has_data || !self.excuse.lacked.contains(&write.as_read()))
+            .filter(|write| !self.excuse.lacked.contains(&write.as_read()))
             .chain(self.followed.iter().filter(|_| !decision.accepts))
             .copied()
             .collect();
@@ -166,11 +166,11 @@ impl Pass {
                 self.open.push_front(event);
                 break;
             }
-            let can_end_a_wait = self.waiting.is_passed_by(&event) || self.waiting.after(&event).next().is_some();
+            let others_may_wait = self.waiting.is_passed_by(&event) || self.waiting.after(&event).next().is_some();
             request.push(event.request(decision.unwrap_or_default()));
             events.push(event);
             // The events that it passes or releases get their next try before any other write.
-            if can_end_a_wait {
+            if others_may_wait {
                 break;
             }
         }

@@ -76,9 +76,10 @@ impl Lost {
         self.answer.wait.is_none() && self.answer.has_condition && self.is_near(later) && is_changed
     }
 
-    fn items_read_from(&self, writer: &Self) -> Vec<Written> {
+    /// Returns what it reads and the writer has changed. If it emits data, its reads show its first place, so it needs no excuse.
+    fn lacked_from(&self, writer: &Self) -> Vec<Written> {
         let items = writer.answer.items.iter().map(|write| write.as_read());
-        items.filter(|item| item.conflicts_with_any(&self.answer.reads)).collect()
+        items.filter(|item| !self.answer.has_data && item.conflicts_with_any(&self.answer.reads)).collect()
     }
 
     /// Returns whether it fails although it depends on no item.
@@ -171,7 +172,7 @@ impl Waiting {
             if later.cause == Some(done.place) {
                 places.push(*place);
             } else if later.behind.is_none() && later.answer.reads_differ && later.reads_from(done) {
-                later.excuse = Excuse { last: false, swapped: true, lacked: later.items_read_from(done) };
+                later.excuse = Excuse { last: false, swapped: true, lacked: later.lacked_from(done) };
                 places.push(*place);
             }
         }
@@ -208,7 +209,7 @@ impl Waiting {
             // A failure can also end by chance, which says nothing about the order. But a debit can lack several rivals.
             let is_debit = passed.answer.has_condition && passed.answer.items.iter().all(|write| write.commutes());
             let swapped = passed.answer.wait == Some(Wait::Differs) || (is_debit && passed.has_raced(done));
-            passed.excuse = Excuse { last: is_same_entity, swapped, lacked: passed.items_read_from(done) };
+            passed.excuse = Excuse { last: is_same_entity, swapped, lacked: passed.lacked_from(done) };
             taken.extend(self.remove(place));
         }
         taken
