@@ -33,6 +33,14 @@ impl Print for Restored {
             [consumer.clone(), result.replace('_', " "), events.to_string(), example.clone()]
         });
         screen.table(["CONSUMER", "RESULT", "EVENTS", "EXAMPLE"], rows);
+        let losses = Vec::from_iter(self.losses.iter().filter(|loss| loss.is_open()));
+        print_losses(screen, &losses);
+        if losses.len() < self.losses.len() {
+            let requests =
+                self.losses.iter().filter(|loss| !loss.is_open() && matches!(loss.kind, Kind::Request)).count();
+            let writes = self.losses.len() - losses.len() - requests;
+            screen.line(format!("Accepted losses: {} and {}.", count(writes, "write"), count(requests, "request")));
+        }
         // Those that need an operator now come first.
         let mut waiting: Vec<&Waiting> = self.waiting.iter().collect();
         waiting.sort_by_key(|event| event.behind.is_some() || event.reason == "depends");
@@ -63,14 +71,6 @@ impl Print for Restored {
         } else if has_question_after_another(&self.waiting) {
             screen.line("First decide the oldest event whose cause you know. The others may only lack its writes.");
         }
-        let losses = Vec::from_iter(self.losses.iter().filter(|loss| loss.is_open()));
-        print_losses(screen, &losses);
-        if losses.len() < self.losses.len() {
-            let requests =
-                self.losses.iter().filter(|loss| !loss.is_open() && matches!(loss.kind, Kind::Request)).count();
-            let writes = self.losses.len() - losses.len() - requests;
-            screen.line(format!("Accepted losses: {} and {}.", count(writes, "write"), count(requests, "request")));
-        }
         print_doubts(screen, &self.to_compare);
         let gaps = self.tables.gaps.iter().filter(|gap| !gap.is_accepted);
         screen.list("More can be lost; correct this, or add --accept-losses", gaps.map(|gap| gap.cause.clone()));
@@ -83,10 +83,14 @@ impl Print for Restored {
             screen.line(DRY_RUN);
         } else if self.redone.is_some() && !self.needs_attention() {
             let apis = (!self.losses.is_empty()).then(|| "start the APIs that you have stopped".to_owned());
+            let has_requests = self.losses.iter().any(|loss| matches!(loss.kind, Kind::Request));
+            let clients = has_requests.then(|| {
+                "tell the clients of the lost requests whether you have kept their writes, because a repeat gets status 410".to_owned()
+            });
             let compare = (!self.to_compare.is_empty())
                 .then(|| "compare the items of the listed events with the old tables".to_owned());
             let resume = self.paused.iter().map(|consumer| command("resume", consumer, &self.scope));
-            screen.next(compare.into_iter().chain(resume).chain(apis));
+            screen.next(compare.into_iter().chain(resume).chain(apis).chain(clients));
         }
     }
 }

@@ -155,6 +155,7 @@ async fn a_restore_brings_back_the_writes_names_what_is_lost_and_repeats_nothing
     let key = lost["headers"]["idempotency-key"].as_str().unwrap();
     assert!(column(&forecast["losses"], "key").iter().any(|lost| lost.ends_with(key)), "{forecast}");
     let printed = tool.text(&["replay", "--restore", "--dry-run"]);
+    assert!(printed.find("--accept-losses") < printed.find("add --lost or --done"), "{printed}");
     for part in
         ["charges-restored", "the table stock-restored has no backups", "add --lost or --done", "--accept-losses"]
     {
@@ -195,6 +196,7 @@ async fn a_restore_brings_back_the_writes_names_what_is_lost_and_repeats_nothing
     let printed = String::from_utf8_lossy(&finished.stdout);
     assert!(finished.status.success() && printed.contains("oncebox resume billing"), "{printed}");
     assert!(printed.contains("other writes (1 event)") && printed.contains(of_both), "{printed}");
+    assert!(printed.contains("tell the clients of the lost requests"), "{printed}");
     let again = tool.json(&["replay", "--restore", "--dry-run"]).1;
     assert_eq!(column(&again["to_compare"], "event_id"), [of_both]);
 
