@@ -1,12 +1,13 @@
-//! A sale without an inbox row needs the credit before it, and no receipt says so.
+//! Events without an inbox row, such as a sale that needs the credit before it.
 
 use std::time::Duration;
 
 use oncebox::restore::Doubt;
+use serde_json::json;
 
 use super::counter::{body, redo, sell, send, shop, step};
 use super::races::redo_with_failures;
-use super::shop::{Backup, Shop, dated, wait};
+use super::shop::{Backup, Shop, dated, event, wait};
 
 async fn shop_without_rows() -> (Shop, Backup) {
     let (mut shop, backup) = shop().await;
@@ -70,12 +71,11 @@ async fn a_later_command_names_a_sale_that_was_redone_before() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_command_names_a_sale_whose_order_is_certain() {
+async fn no_command_names_the_only_lost_write_of_an_item() {
     let (mut shop, _) = shop_without_rows().await;
     assert_eq!(send_sale(&mut shop, 0).await, "stale");
-    let backup = shop.backup().await;
     send(&mut shop, &["set 15"]).await;
-    wait(Duration::from_secs(30)).await;
+    let backup = shop.backup().await;
     assert_eq!(send_sale(&mut shop, 0).await, "applied");
     shop.restore(&backup).await;
     for _ in 0..2 {
@@ -91,5 +91,35 @@ async fn a_sale_from_the_queue_is_named_if_it_has_passed_a_credit() {
     assert_eq!(send_sale(&mut shop, 0).await, "applied");
     shop.restore(&backup).await;
     assert_eq!(shop.deliver(&shop.kept[1], 1).await, "stale");
-    assert_eq!(redo(&shop).await, [(1, Doubt::UnknownOrder)]);
+    for _ in 0..2 {
+        assert_eq!(redo(&shop).await, [(1, Doubt::UnknownOrder)]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn upserts_are_named_only_beside_another_kind_of_write() {
+    for steps in [&[][..], &["add 5"], &["set 5"]] {
+        let (mut shop, backup) = shop_without_rows().await;
+        send(&mut shop, steps).await;
+        for id in ["1", "2"] {
+            let upsert = dated(&event("Project", id, json!({"item": "stock"})), shop.database.now());
+            assert_eq!(shop.send_body(upsert).await, "applied");
+        }
+        shop.restore(&backup).await;
+        for _ in 0..2 {
+            assert_eq!(redo(&shop).await.len(), 2 * steps.len(), "{steps:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_insert_is_named_if_it_has_needed_a_lost_delete() {
+    let (mut shop, backup) = shop_without_rows().await;
+    send(&mut shop, &["close"]).await;
+    let insert = dated(&event("Project", "stock", json!({"insert": true})), shop.database.now());
+    assert_eq!(shop.send_body(insert).await, "applied");
+    shop.restore(&backup).await;
+    let mut restore = shop.find().await;
+    assert!(restore.redo(&shop, |_| None).await.unwrap().is_empty());
+    assert_eq!(Vec::from_iter(restore.doubts().iter().map(|(event, _)| &event.answer.id)), ["stock"]);
 }

@@ -99,7 +99,7 @@ pub struct Answer {
     /// Whether it waits because a later event of its aggregate has written one of its items.
     #[serde(default)]
     pub is_overtaken: bool,
-    /// Whether the event is not lost, but has written to the restored tables.
+    /// Whether the event is not lost, but has written to the restored tables. Without a row, its item can also refuse it.
     #[serde(default)]
     pub(crate) is_committed: bool,
     /// Whether its redo must emit the same data, which can depend on the order of all writes of its items.
@@ -203,12 +203,9 @@ impl RedoRequest<'_> {
             answer.has_row || answer.wait.is_some() || matches!(verdict, Verdict::Applied | Verdict::Transient(_))
         };
         let (lost, others): (Vec<_>, Vec<_>) = answers.into_iter().partition(is_lost);
-        for (answer, verdict) in others {
-            // Its item has it, although the backup cannot have had it.
-            if with_committed && verdict == Verdict::Duplicate && self.is_in_span(answer.first_at) {
-                committed.push(Answer { is_committed: true, ..answer });
-            }
-        }
+        // The backup cannot have had these events. They are redone, or a lost write can be why their items refuse them.
+        let in_span = others.into_iter().filter(|(answer, _)| with_committed && self.is_in_span(answer.first_at));
+        committed.extend(in_span.map(|(answer, _)| Answer { is_committed: true, ..answer }));
         committed.retain(|answer| {
             answer.is_committed
                 && (!answer.items.is_empty()

@@ -2,14 +2,11 @@
 //!
 //! It looks only at what was committed, so it does not depend on the rules by which events wait.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use jiff::SignedDuration;
 use serde::Serialize;
 
-use super::timing::NEAR;
-use super::{Lost, Restore};
+use super::{Lost, Restore, unknown_order};
 use crate::inbox::{Difference, Written};
 
 /// Why the operator should compare the items of a redone event with the old tables.
@@ -27,62 +24,24 @@ pub enum Doubt {
     UnknownOrder,
 }
 
-/// The latest places or times of the events that have written each item, and each table.
+/// The latest places of the events that have written each item, and each table.
 #[derive(Default)]
-struct Writers<P = usize> {
-    of_item: BTreeMap<Written, P>,
-    of_table: BTreeMap<Written, P>,
+struct Writers {
+    of_item: BTreeMap<Written, usize>,
+    of_table: BTreeMap<Written, usize>,
 }
 
-impl<P: Ord + Copy> Writers<P> {
-    fn add(&mut self, write: Written, place: P) {
+impl Writers {
+    fn add(&mut self, write: Written, place: usize) {
         for latest in [self.of_item.entry(write), self.of_table.entry(write.of_any_item())] {
             latest.and_modify(|latest| *latest = place.max(*latest)).or_insert(place);
         }
     }
 
     /// Returns whether an event after this place has a write that conflicts with this one.
-    fn has_later(&self, write: Written, place: P) -> bool {
+    fn has_later(&self, write: Written, place: usize) -> bool {
         let places = if write.item().is_some() { &self.of_item } else { &self.of_table };
         write.rivals().chain([write.of_any_item()]).any(|other| places.get(&other) > Some(&place))
-    }
-}
-
-/// The events that have used each item.
-#[derive(Default)]
-struct Users {
-    places: Writers,
-    receipts: Writers<SignedDuration>,
-    /// The earliest places that this command has redone, and that a copy from a queue can therefore have passed.
-    passed: Writers<Reverse<usize>>,
-}
-
-impl Users {
-    fn new(events: &[Lost]) -> Self {
-        let mut users = Self::default();
-        for event in events {
-            for item in event.uses() {
-                users.places.add(item, event.place);
-                if event.turn.is_some() {
-                    users.passed.add(item, Reverse(event.place));
-                }
-                if event.answer.has_row {
-                    users.receipts.add(item, event.answer.first_at.as_duration());
-                }
-            }
-        }
-        users
-    }
-
-    /// Returns whether an event without a row can have had another order with one of them. Its queue can have delayed it for
-    /// any time, and clocks can have swapped it with an earlier neighbour.
-    fn may_be_swapped_with(&self, event: &Lost) -> bool {
-        let earliest = event.answer.first_at.as_duration() - NEAR;
-        event.uses().any(|item| {
-            self.places.has_later(item, event.place)
-                || self.receipts.has_later(item, earliest)
-                || (event.turn.is_none() && self.passed.has_later(item, Reverse(event.place)))
-        })
     }
 }
 
@@ -92,11 +51,9 @@ impl Restore {
     #[must_use]
     pub fn doubts(&self) -> Vec<(&Lost, Doubt)> {
         let mut events = Vec::from_iter(&self.committed);
-        // Without a row, nothing says when an earlier command has redone an event.
-        events.sort_by_key(|event| (event.turn, !event.answer.has_row, event.answer.at, event.place));
+        events.sort_by_key(|event| (event.turn, event.answer.at, event.place));
         let [mut checked, mut unchecked]: [Writers; 2] = Default::default();
         let (mut doubts, mut last_writers) = (Vec::new(), BTreeMap::<Written, &Lost>::new());
-        let users = Users::new(&self.committed);
         events.retain(|event| !event.answer.redone.as_ref().is_some_and(|redone| redone.settled));
         for event @ Lost { answer, place, .. } in events {
             // An assignment can leave an item as it was, so a handler that finds the same item proves nothing about it.
@@ -124,8 +81,7 @@ impl Restore {
                     Some(Doubt::OtherOrder)
                 }
                 Some(Some(Difference::Data)) => Some(Doubt::OtherData),
-                _ if answer.has_row => None,
-                _ => users.may_be_swapped_with(event).then_some(Doubt::UnknownOrder),
+                _ => None,
             };
             doubts.extend(doubt.map(|doubt| (event, doubt)));
             for write in &answer.items {
@@ -134,14 +90,9 @@ impl Restore {
                 last_writers.extend((!event.is_checked(*write)).then_some((*write, event)));
             }
         }
-        doubts.sort_by_key(|(event, _)| event.place);
+        let unknown = unknown_order::find(&Vec::from_iter(self.committed.iter().chain(&self.without_row)));
+        doubts.extend(unknown.into_iter().map(|event| (event, Doubt::UnknownOrder)));
+        doubts.sort_by_key(|(event, _)| (event.answer.first_at, event.place));
         doubts
-    }
-}
-
-impl Lost {
-    /// Returns its writes. One that has a condition does not commute.
-    fn uses(&self) -> impl Iterator<Item = Written> {
-        self.answer.items.iter().map(|write| if self.answer.has_condition { write.as_read() } else { *write })
     }
 }

@@ -17,6 +17,7 @@ mod pass;
 mod procedure;
 mod swaps;
 mod timing;
+mod unknown_order;
 mod waiting;
 
 pub use crate::consumer::redo::{Answer, Answers, Request};

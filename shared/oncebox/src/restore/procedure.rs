@@ -17,6 +17,8 @@ pub struct Restore {
     pub(super) events: Vec<Lost>,
     /// The events that have written to the restored tables.
     pub(super) committed: Vec<Lost>,
+    /// The events of the span that have no inbox row, and that their items have already or refuse. They have no place in the order.
+    pub(super) without_row: Vec<Lost>,
     /// The consumer and the key of each event that was found.
     pub(super) found: BTreeSet<(String, String)>,
 }
@@ -56,8 +58,9 @@ impl Restore {
                 {
                     let event = Lost { place: self.found.len(), ..Lost::new((consumer, is_fifo), answer, message) };
                     if event.answer.is_committed {
+                        let list = if event.answer.has_row { &mut self.committed } else { &mut self.without_row };
                         // There can be many, and their messages are not needed.
-                        self.committed.push(Lost { message: Message(Box::default()), ..event });
+                        list.push(Lost { message: Message(Box::default()), ..event });
                     } else {
                         self.events.push(event);
                     }
