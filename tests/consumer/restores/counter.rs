@@ -87,6 +87,8 @@ pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, 
             reads.get_item::<Stock>(&data(), "order").await?;
             effects.apply(data().item("order").set("n", 3)).emit(told(0))
         }
+        "refill" if seen >= amount => return Err(HandlerError::transient("the stock is full")),
+        "refill" => effects.apply(shared.add("n", amount)),
         "spend" if seen < amount => effects,
         "spend" => effects.apply(shared.set("n", seen - amount)),
         "put" => effects.apply(data().put(json!({"id": "stock", "n": seen + amount}))).emit(told(seen)),

@@ -123,3 +123,16 @@ async fn an_insert_is_named_if_it_has_needed_a_lost_delete() {
     assert!(restore.redo(&shop, |_| None).await.unwrap().is_empty());
     assert_eq!(Vec::from_iter(restore.doubts().iter().map(|(event, _)| &event.answer.id)), ["stock"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_sale_passes_the_handler_that_fails_without_it() {
+    let (mut shop, _) = shop_without_rows().await;
+    shop.set("stock", 12);
+    let backup = shop.backup().await;
+    assert_eq!(send_sale(&mut shop, 0).await, "applied");
+    send(&mut shop, &["refill 5"]).await;
+    shop.shift_receipt("1", -3);
+    shop.restore(&backup).await;
+    redo(&shop).await;
+    assert_eq!(shop.n("stock"), 5);
+}

@@ -90,9 +90,13 @@ impl Lost {
             && !self.answer.has_condition
     }
 
-    /// Returns whether a false condition could finish it, because no receipt says that it has had a write.
-    fn has_unchecked_condition(&self) -> bool {
-        self.answer.has_condition && !self.answer.has_row
+    /// Returns whether its condition can need the write of a failed event, while no receipt says that the condition was true.
+    /// A handler that has never shown a write can need this event instead.
+    fn could_be_lost_without(&self, earlier: &Self) -> bool {
+        self.answer.has_condition
+            && !self.answer.has_row
+            && earlier.fails_by_itself()
+            && !earlier.answer.items.is_empty()
     }
 
     /// Returns whether it reads other values, and letting the later event pass is not worth the risk.
@@ -297,7 +301,7 @@ impl Waiting {
         let has_other_cause = earlier.answer.is_outage
             || self.after_failure.contains(&earlier.place)
             || earlier.gains_nothing_from(later)
-            || (earlier.fails_by_itself() && later.has_unchecked_condition())
+            || later.could_be_lost_without(earlier)
             || (self.postponed.contains(&earlier.place) && later.only_copies_from(earlier))
             || self.first_question.is_some_and(|first| first < earlier.place);
         let is_in_order =
