@@ -381,3 +381,10 @@ async fn a_call_does_not_pass_a_postponed_step_of_its_order() {
     race(&mut shop, &[(0, "book 1", 0), (1, "book 2", 0), (1, "pay 3", -13), (0, "dispatch", 0)]).await;
     restore_same(&mut shop, &backup).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_call_passes_a_postponed_addition() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(0, "take 2", -19), (1, "pay 3", -2), (0, "invoice", 0), (1, "take 1", -14)]).await;
+    restore_same(&mut shop, &backup).await;
+}

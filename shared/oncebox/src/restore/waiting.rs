@@ -113,6 +113,13 @@ impl Lost {
         takes_any_value && self.reads_from(earlier) && !earlier.reads_from(self)
     }
 
+    /// Returns whether it makes a call, after which it could set the same item as an earlier event of its aggregate. Without
+    /// emitted data, it would not notice the wrong place.
+    fn call_may_overtake(&self, earlier: &Self) -> bool {
+        let sets_item = earlier.answer.items.iter().any(|write| !write.commutes());
+        self.answer.has_call && !self.answer.has_data && sets_item && self.entity() == earlier.entity()
+    }
+
     /// Returns whether only the operator knows if it is lost, or was never applied.
     fn may_be_queued(&self) -> bool {
         !self.answer.has_row && self.answer.wait == Some(Wait::NoReceipt)
@@ -154,13 +161,7 @@ impl Waiting {
     pub(super) fn is_due_before(&self, next: Option<&Lost>) -> bool {
         let Some(next) = next else { return !self.postponed.is_empty() };
         let mut earlier = self.postponed.range(..next.place).filter_map(|place| self.aside.get(place));
-        // A call shows its writes only afterwards, and without emitted data it would not notice a wrong place.
-        let is_blind_call = next.answer.has_call && !next.answer.has_data;
-        earlier.any(|event| {
-            !next.is_concurrent(event)
-                || next.passes_for_good(event)
-                || (is_blind_call && next.entity() == event.entity())
-        })
+        earlier.any(|event| !next.is_concurrent(event) || next.passes_for_good(event) || next.call_may_overtake(event))
     }
 
     /// Removes the oldest postponed event.
