@@ -203,9 +203,8 @@ impl RedoRequest<'_> {
             answer.has_row || answer.wait.is_some() || matches!(verdict, Verdict::Applied | Verdict::Transient(_))
         };
         let (lost, others): (Vec<_>, Vec<_>) = answers.into_iter().partition(is_lost);
-        // The backup cannot have had these events. They are redone, or a lost write can be why their items refuse them.
-        let in_span = others.into_iter().filter(|(answer, _)| with_committed && self.is_in_span(answer.first_at));
-        committed.extend(in_span.map(|(answer, _)| Answer { is_committed: true, ..answer }));
+        let others = others.into_iter().filter(|(answer, _)| with_committed && self.may_be_redone(answer));
+        committed.extend(others.map(|(answer, _)| Answer { is_committed: true, ..answer }));
         committed.retain(|answer| {
             answer.is_committed
                 && (!answer.items.is_empty()
@@ -214,8 +213,12 @@ impl RedoRequest<'_> {
         Ok(lost.into_iter().map(|(answer, _)| answer).chain(committed).collect())
     }
 
-    fn is_in_span(&self, time: Timestamp) -> bool {
-        self.processor.committer.restore_spans.latest().is_some_and(|(from, until)| from < time && time <= until)
+    /// Returns whether the backup cannot have had an event without a row, although its item has it or refuses it. A skipped type
+    /// does not count, because it only advances a version.
+    fn may_be_redone(&self, Answer { first_at, event_type, .. }: &Answer) -> bool {
+        let span = self.processor.committer.restore_spans.latest();
+        span.is_some_and(|(from, until)| from < *first_at && *first_at <= until)
+            && self.processor.handlers.contains_key(event_type.as_str())
     }
 
     /// Returns what a redo would do now. An event at an edge names its items too, so that only their users wait for it.
