@@ -133,10 +133,16 @@ async fn dispatch(step: Message<Value>) -> Result<HttpCall, HandlerError> {
     Ok(call.then(async |_, _| Ok(Effects::new().apply(data().item("order").set("n", 9)))))
 }
 
+/// Calls the provider, and then fills the stock, which must be empty.
+pub(super) async fn reorder(step: Message<Value>) -> Result<HttpCall, HandlerError> {
+    let call = HttpCall::idempotent(Request::post("/capture").json(&json!({"account": step.id()}))?, DAY);
+    Ok(call.then(async |_, _| Ok(Effects::new().apply(data().item("stock").add("n", 5).if_eq("n", 0)))))
+}
+
 /// Returns an event of an aggregate of its own, for a step such as `add 5`.
 pub(super) fn body(id: usize, step: &str) -> String {
     let (name, amount) = step.split_once(' ').unwrap_or((step, "0"));
-    let kind = if ["insert", "sell", "tag", "pay", "dispatch"].contains(&name) { name } else { "Step" };
+    let kind = if ["insert", "sell", "tag", "pay", "dispatch", "reorder"].contains(&name) { name } else { "Step" };
     let data = json!({"name": name, "amount": amount.parse::<i64>().unwrap()});
     let mut event: Value = event(kind, &id.to_string(), data).parse().unwrap();
     event["subject"] = json!(id.to_string());

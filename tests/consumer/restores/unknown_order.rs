@@ -9,13 +9,15 @@ use oncebox::restore::Doubt;
 use oncebox_testing::{item, number, text};
 use serde_json::{Value, json};
 
-use super::counter::{body, redo, sell, send, shop, step};
+use super::counter::{body, redo, reorder, sell, send, shop, step};
 use super::races::redo_with_failures;
 use super::shop::{Backup, Shop, dated, event, wait};
 
 async fn shop_without_rows() -> (Shop, Backup) {
     let (mut shop, backup) = shop().await;
-    shop.configure = |builder| builder.remember_in_items_only().on_type("Step", step).on_type("sell", sell);
+    shop.configure = |builder| {
+        builder.remember_in_items_only().on_type("Step", step).on_type("sell", sell).on_type("reorder", reorder)
+    };
     (shop, backup)
 }
 
@@ -130,15 +132,17 @@ async fn an_insert_is_named_if_it_has_needed_a_lost_delete() {
 
 #[tokio::test(start_paused = true)]
 async fn a_sale_passes_the_handler_that_fails_without_it() {
-    let (mut shop, _) = shop_without_rows().await;
-    shop.set("stock", 12);
-    let backup = shop.backup().await;
-    assert_eq!(send_sale(&mut shop, 0).await, "applied");
-    send(&mut shop, &["refill 5"]).await;
-    shop.shift_receipt("1", -3);
-    shop.restore(&backup).await;
-    redo(&shop).await;
-    assert_eq!(shop.n("stock"), 5);
+    for step in ["refill 5", "reorder"] {
+        let (mut shop, _) = shop_without_rows().await;
+        shop.set("stock", 12);
+        let backup = shop.backup().await;
+        assert_eq!(send_sale(&mut shop, 0).await, "applied");
+        send(&mut shop, &[step]).await;
+        shop.shift_receipt("1", -3);
+        shop.restore(&backup).await;
+        redo(&shop).await;
+        assert_eq!(shop.n("stock"), 5, "{step}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
