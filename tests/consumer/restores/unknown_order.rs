@@ -164,3 +164,14 @@ async fn the_skipped_events_of_a_projection_are_not_named() {
         assert_eq!((redo(&shop).await, shop.n("view")), (vec![], 2));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn every_command_names_an_addition_beside_a_write_with_a_row() {
+    let (mut shop, backup) = shop_without_rows().await;
+    send(&mut shop, &["debit 2"]).await;
+    assert_eq!(shop.send_body(dated(&event("Change", "1", json!({})), shop.database.now())).await, "applied");
+    shop.restore(&backup).await;
+    for _ in 0..2 {
+        assert_eq!(redo(&shop).await, [(1, Doubt::UnknownOrder)]);
+    }
+}

@@ -154,7 +154,7 @@ fn describe(doubt: Doubt) -> (&'static str, &'static str) {
         }
         _ => (
             "unknown order",
-            "without an inbox row, its order with other events of its items is a guess; note it now, because later commands can miss it",
+            "without an inbox row, its order with other events of its items is a guess; if it occurred before the backup, only this command lists it",
         ),
     }
 }

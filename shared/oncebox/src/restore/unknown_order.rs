@@ -12,17 +12,20 @@ use crate::inbox::Written;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Addition,
-    /// An `Insert` or an `Upsert` without an inbox row.
+    /// An `Insert` or an `Upsert`.
     Versioned,
     Other,
 }
 
 impl Kind {
     fn of(event: &Lost, write: Written) -> Self {
-        match (write.commutes() && !event.answer.has_condition, event.updates(write)) {
-            (true, false) => Self::Addition,
-            (true, true) if !event.answer.has_row => Self::Versioned,
-            _ => Self::Other,
+        // A receipt does not say whether its write was an addition or a versioned one.
+        if event.answer.has_row || event.answer.has_condition || !write.commutes() {
+            Self::Other
+        } else if event.updates(write) {
+            Self::Versioned
+        } else {
+            Self::Addition
         }
     }
 }
