@@ -8,6 +8,7 @@ mod overtaken;
 mod races;
 mod same_result;
 mod shop;
+mod skips;
 mod unknown_order;
 mod without_rows;
 

@@ -2,12 +2,8 @@
 
 use std::time::Duration;
 
-use oncebox::consumer::HandlerError;
-use oncebox::effect::{Upsert, UpsertNext};
-use oncebox::event::Message;
 use oncebox::restore::Doubt;
-use oncebox_testing::{item, number, text};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::counter::{body, redo, reorder, sell, send, shop, step};
 use super::races::redo_with_failures;
@@ -142,26 +138,6 @@ async fn a_sale_passes_the_handler_that_fails_without_it() {
         shop.restore(&backup).await;
         redo(&shop).await;
         assert_eq!(shop.n("stock"), 5, "{step}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_skipped_events_of_a_projection_are_not_named() {
-    fn next(sequence: u64) -> UpsertNext {
-        Upsert::next("data", item([("id", text("view"))]), sequence)
-    }
-    async fn project(event: Message<Value>) -> Result<UpsertNext, HandlerError> {
-        Ok(next(event.sequence().unwrap()).add("n", number(1)))
-    }
-    let (mut shop, backup) = shop().await;
-    shop.configure = |builder| builder.on_type("Next", project).on_unhandled(|event| event.sequence.map(next));
-    for (kind, id) in [("Next", "1"), ("Skipped", "2"), ("Next", "3")] {
-        let body = event("Next", id, json!({})).replace(r#""type":"Next""#, &format!(r#""type":"{kind}""#));
-        shop.send_body(dated(&body, shop.database.now())).await;
-    }
-    shop.restore(&backup).await;
-    for _ in 0..2 {
-        assert_eq!((redo(&shop).await, shop.n("view")), (vec![], 2));
     }
 }
 

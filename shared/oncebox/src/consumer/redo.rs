@@ -102,6 +102,9 @@ pub struct Answer {
     /// Whether the event is not lost, but has written to the restored tables. Without a row, its item can also refuse it.
     #[serde(default)]
     pub(crate) is_committed: bool,
+    /// Whether its type has no handler, and the item that it would advance lacks an earlier event.
+    #[serde(default)]
+    pub(crate) is_skip_after_gap: bool,
     /// Whether its redo must emit the same data, which can depend on the order of all writes of its items.
     #[serde(default)]
     pub(crate) has_data: bool,
@@ -141,6 +144,7 @@ struct RedoRequest<'a> {
 struct Task {
     position: (usize, usize),
     event: Arc<Envelope>,
+    has_handler: bool,
     trace: RecordTrace,
     notes: ReceiptNotes,
 }
@@ -280,7 +284,8 @@ impl RedoRequest<'_> {
         let task = |(position, event): (usize, Result<Arc<Envelope>, _>)| {
             let event = event.ok()?;
             let trace = RecordTrace::start(&committer.consumer, &committer.database, Some(&event), None, 1);
-            Some(Task { position: (at, position), event, trace, notes: ReceiptNotes::default() })
+            let has_handler = self.processor.handlers.contains_key(event.event_type.as_str());
+            Some(Task { position: (at, position), event, has_handler, trace, notes: ReceiptNotes::default() })
         };
         events.filter_map(task).collect()
     }
@@ -346,6 +351,7 @@ impl Task {
             wait,
             is_overtaken: obstacle == Some(Obstacle::Overtaken),
             is_committed: notes.committed.is_some(),
+            is_skip_after_gap: !self.has_handler && committed_at.is_none() && self.trace.gap.get().is_some(),
             has_data: self
                 .notes
                 .lost_receipt()

@@ -15,6 +15,7 @@ mod lost;
 mod neighbours;
 mod pass;
 mod procedure;
+mod skips;
 mod swaps;
 mod timing;
 mod unknown_order;

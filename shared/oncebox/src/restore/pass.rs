@@ -44,6 +44,7 @@ impl Lost {
         old.reads = Vec::from_iter(BTreeSet::from_iter(old.reads.drain(..).chain(new.reads)));
         (old.error, old.is_outage, old.wait, old.is_overtaken) = (new.error, new.is_outage, new.wait, new.is_overtaken);
         (old.reads_differ, old.has_same_changes) = (new.reads_differ, new.has_same_changes);
+        old.is_skip_after_gap = new.is_skip_after_gap;
         // A call shows its conditions only after the response.
         old.has_condition |= new.has_condition;
         if stays_overtaken {

@@ -7,6 +7,7 @@ use serde_json::value::RawValue;
 
 use super::lost::{Lost, has_room};
 use super::pass::Pass;
+use super::skips;
 use crate::consumer::redo::{Answer, Message, Request, WITH_COMMITTED};
 use crate::engine::{Decision, Wait};
 use crate::inbox::Written;
@@ -77,6 +78,7 @@ impl Restore {
 
     /// Returns the events in their order, each with the one that will hold it back.
     pub fn forecast(&mut self) -> &[Lost] {
+        skips::remove_queued(&mut self.events);
         self.sort(&|_| None);
         self.events = Pass::new(std::mem::take(&mut self.events), Vec::new()).forecast();
         &self.events
@@ -113,6 +115,8 @@ impl Restore {
         };
         // Other decisions come last, because they must not override a wait that another try would end.
         while self.pass(consumers, &at_once).await? || self.pass(consumers, &decide).await? {}
+        skips::remove_queued(&mut self.events);
+        skips::put_behind(&mut self.events);
         Ok(std::mem::take(&mut self.events))
     }
 
