@@ -8,7 +8,7 @@ use oncebox_testing::SqsBatch;
 use serde_json::{Value, json};
 
 use super::counter::{FAILURES, body, redo, restore_same, send, shop};
-use super::shop::{Shop, wait};
+use super::shop::{Shop, event, wait};
 use super::{lost, waiting};
 
 /// Commits steps 3 ms apart. Each has an aggregate, and the milliseconds by which its receipt is off.
@@ -101,7 +101,8 @@ async fn a_reader_finds_its_price_behind_many_newer_ones() {
         for price in 20..40 {
             race(&mut shop, &[(1, &format!("set {price}"), 0)]).await;
         }
-        assert_eq!(restore_same(&mut shop, &backup).await, []);
+        let last_race = (!is_fifo).then_some((20, Doubt::OtherOrder));
+        assert_eq!(restore_same(&mut shop, &backup).await, Vec::from_iter(last_race));
     }
 }
 
@@ -173,7 +174,8 @@ async fn nothing_passes_a_reader_that_lacks_a_failed_write() {
         let items = shop.memory.items("data");
         shop.restore(&backup).await;
         redo_with_failures(&shop, "0", failures).await;
-        assert_eq!((redo(&shop).await, shop.memory.items("data")), (vec![], items), "{reader}");
+        let race = Vec::from_iter((later == "ship").then_some((2, Doubt::OtherOrder)));
+        assert_eq!((redo(&shop).await, shop.memory.items("data")), (race, items), "{reader}");
     }
 }
 
@@ -363,7 +365,7 @@ async fn no_swap_explains_other_reads_within_a_fifo_group() {
 async fn a_swapped_reader_leaves_the_steps_of_an_order_their_places() {
     let (mut shop, backup) = shop().await;
     race(&mut shop, &[(0, "take 1", 12), (0, "book 1", 0), (0, "book 2", 0), (1, "take 1", -20)]).await;
-    assert_eq!(restore_same(&mut shop, &backup).await, []);
+    assert_eq!(restore_same(&mut shop, &backup).await, [(2, Doubt::OtherOrder)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -387,4 +389,51 @@ async fn a_call_passes_a_postponed_addition() {
     let (mut shop, backup) = shop().await;
     race(&mut shop, &[(0, "take 2", -19), (1, "pay 3", -2), (0, "invoice", 0), (1, "take 1", -14)]).await;
     restore_same(&mut shop, &backup).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_item_is_named_once_if_writes_of_one_attribute_have_raced() {
+    for steps in
+        [&["set 1", "set 2"][..], &["add 1", "set 2"], &["count 1", "set 10"], &["add 1", "close"], &["set 1"; 50]]
+    {
+        for is_fifo in [false, true] {
+            let (mut shop, backup) = shop().await;
+            shop.is_fifo = is_fifo;
+            for (aggregate, step) in (0..).zip(steps) {
+                race(&mut shop, &[(aggregate, step, -4 * i64::from(aggregate))]).await;
+            }
+            shop.restore(&backup).await;
+            for _ in 0..2 {
+                assert!(matches!(redo(&shop).await[..], [(_, Doubt::OtherOrder)]), "{steps:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_of_other_attributes_and_those_of_one_fifo_group_are_not_named() {
+    for steps in [[(0, "set 1", 0), (1, "tag", -9)], [(0, "set 1", 0), (0, "set 2", -9)]] {
+        let (mut shop, backup) = shop().await;
+        shop.is_fifo = true;
+        race(&mut shop, &steps).await;
+        assert_eq!(restore_same(&mut shop, &backup).await, []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upsert_and_an_addition_are_named_if_the_queue_swaps_them() {
+    let upsert = |id: &str| event("Project", id, json!({"item": "stock"}));
+    for bodies in [[body(1, "add 5"), upsert("2")], [upsert("1"), body(2, "add 5")]] {
+        let (mut shop, backup) = shop().await;
+        for body in bodies {
+            assert_eq!(shop.send_body(body).await, "applied");
+        }
+        assert_eq!(restore_same(&mut shop, &backup).await, []);
+        shop.restore(&backup).await;
+        assert_eq!(shop.deliver(&shop.kept[1], 1).await, "applied");
+        wait(Duration::from_secs(1)).await;
+        for _ in 0..2 {
+            assert_eq!(redo(&shop).await, [(1, Doubt::OtherOrder)]);
+        }
+    }
 }

@@ -142,12 +142,12 @@ async fn a_sale_passes_the_handler_that_fails_without_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_command_names_an_addition_beside_a_write_with_a_row() {
+async fn no_command_names_an_addition_beside_one_with_a_row() {
     let (mut shop, backup) = shop_without_rows().await;
     send(&mut shop, &["debit 2"]).await;
     assert_eq!(shop.send_body(dated(&event("Change", "1", json!({})), shop.database.now())).await, "applied");
     shop.restore(&backup).await;
     for _ in 0..2 {
-        assert_eq!(redo(&shop).await, [(1, Doubt::UnknownOrder)]);
+        assert_eq!(redo(&shop).await, []);
     }
 }

@@ -149,9 +149,10 @@ fn describe(doubt: Doubt) -> (&'static str, &'static str) {
             "other data",
             "the handler has made the same writes, but would have emitted other data, so an item that it reads can differ",
         ),
-        Doubt::OtherOrder => {
-            ("other order", "a later event has written the same item first, and this one can have undone that")
-        }
+        Doubt::OtherOrder => (
+            "other order",
+            "another event has written the same item, and the two can have had the other order before the restore",
+        ),
         _ => (
             "unknown order",
             "without an inbox row, its order with other events of its items is a guess; if it occurred before the backup, only this command lists it",

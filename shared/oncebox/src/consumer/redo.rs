@@ -18,8 +18,8 @@ use super::batch::Consumer;
 use super::handler::PreparedHandler;
 use super::invocation::{Timeout, timeout};
 use super::record::Record;
-use crate::dynamodb::Coordinator;
 use crate::dynamodb::guard::read_log;
+use crate::dynamodb::{Coordinator, Footprint};
 use crate::engine::{
     Comparison, Decision, Delivery, InboxLookup, MessageAction, Obstacle, ReceiptNotes, RecordTrace, Verdict, Wait,
 };
@@ -114,6 +114,8 @@ pub struct Answer {
     /// What it has written or would write, as far as that is known.
     #[serde(default)]
     pub(crate) items: Vec<Written>,
+    /// The attributes of these writes.
+    pub(crate) footprint: Option<Footprint>,
     /// What its handler has read to decide on these writes.
     #[serde(default)]
     pub(crate) reads: Vec<Written>,
@@ -359,6 +361,7 @@ impl Task {
                 .is_some_and(|receipt| receipt.data.is_some()),
             has_call: self.notes.lost_receipt().is_some_and(|receipt| receipt.call.is_some()),
             items: notes.committed.as_ref().map_or(&notes.items, |receipt| &receipt.items).clone(),
+            footprint: notes.committed.as_ref().map_or(notes.footprint, |receipt| receipt.footprint),
             reads: notes.reads.clone(),
             has_condition: notes.has_condition,
             began_at: self

@@ -11,7 +11,7 @@ use super::due::Due;
 use super::item_update::ItemUpdate;
 use super::outgoing::Outgoing;
 use crate::dynamodb::attributes::UpdateExpression;
-use crate::dynamodb::{Checksum, ConditionalWrite, Item, NotAnItem, Orderings, item_bytes, to_item};
+use crate::dynamodb::{Checksum, ConditionalWrite, Footprint, Item, NotAnItem, Orderings, item_bytes, to_item};
 use crate::event::{Emit, Event};
 
 /// The size from which a busy item gets no more ids, because inbox rows remember its events.
@@ -222,6 +222,10 @@ impl ConditionalEffect for ChangeOnce {
 
     fn has_condition(&self) -> bool {
         !self.change.conditions.is_empty()
+    }
+
+    fn footprint(&self) -> Footprint {
+        self.change.item.footprint()
     }
 
     fn address(&self) -> (&str, Item) {

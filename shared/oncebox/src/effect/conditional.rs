@@ -3,7 +3,7 @@ use std::fmt::Debug;
 use jiff::Timestamp;
 
 use super::OnConditionFailed;
-use crate::dynamodb::{Checksum, ConditionalWrite, Item};
+use crate::dynamodb::{Checksum, ConditionalWrite, Footprint, Item};
 use crate::event::Envelope;
 
 /// The consumer that writes an item, and the event for which it does so.
@@ -27,6 +27,9 @@ pub(crate) trait ConditionalEffect: Debug + Send + Sync + 'static {
 
     /// Returns a checksum of the key and the handler's values.
     fn checksum(&self) -> Checksum;
+
+    /// Returns which attributes it writes, apart from the markers of its event.
+    fn footprint(&self) -> Footprint;
 
     /// Returns whether the handler has added a condition.
     fn has_condition(&self) -> bool {

@@ -2,7 +2,7 @@ use aws_sdk_dynamodb::types::Put;
 
 use super::conditional::{ConditionalEffect, Existing, Writer};
 use crate::dynamodb::attributes::{Attributes, string};
-use crate::dynamodb::{Checksum, ConditionalWrite, Item};
+use crate::dynamodb::{Checksum, ConditionalWrite, Footprint, Item};
 use crate::format1::{self, BodyHash};
 
 /// The key of the event that inserted the item.
@@ -93,6 +93,10 @@ impl ConditionalEffect for Insert {
 
     fn checksum(&self) -> Checksum {
         Checksum::of_attributes(&self.item)
+    }
+
+    fn footprint(&self) -> Footprint {
+        Footprint::INSERT
     }
 
     fn address(&self) -> (&str, Item) {

@@ -3,7 +3,7 @@ use std::borrow::Cow;
 use aws_sdk_dynamodb::types::AttributeValue;
 
 use crate::dynamodb::attributes::UpdateExpression;
-use crate::dynamodb::{Checksum, Item, check_attribute_name};
+use crate::dynamodb::{Checksum, Footprint, Item, check_attribute_name};
 
 /// The key of an item, and the attributes that a handler sets or adds to.
 #[derive(Clone, derive_more::Debug)]
@@ -50,6 +50,11 @@ impl ItemUpdate {
     pub(super) fn checksum(&self) -> Checksum {
         let [set, add] = [&self.set, &self.add].map(|all| all.iter().map(|(name, value)| (name, value)));
         Checksum::of_attributes(set.chain(&self.key)).then(Checksum::of_attributes(add))
+    }
+
+    pub(super) fn footprint(&self) -> Footprint {
+        let sets = self.set.iter().fold(Footprint::default(), |all, (name, _)| all.set(name));
+        self.add.iter().fold(sets, |all, (name, _)| all.add(name))
     }
 
     pub(super) fn only_adds(&self) -> bool {

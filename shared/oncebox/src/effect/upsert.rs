@@ -3,7 +3,7 @@ use serde::Serialize;
 
 use super::conditional::{ConditionalEffect, Existing, Gap, Writer};
 use super::versioned::{Expect, VersionedWrite};
-use crate::dynamodb::{Checksum, ConditionalWrite, Item, NotAnItem, to_item};
+use crate::dynamodb::{Checksum, ConditionalWrite, Footprint, Item, NotAnItem, to_item};
 use crate::telemetry::{Mistake, redacted_name};
 
 /// Writes the state of one item if its version is newer.
@@ -140,6 +140,10 @@ impl ConditionalEffect for Upsert {
         self.0.item.checksum().then(Checksum::of(self.0.version.to_be_bytes()))
     }
 
+    fn footprint(&self) -> Footprint {
+        self.0.footprint()
+    }
+
     fn address(&self) -> (&str, Item) {
         self.0.item.address()
     }
@@ -172,6 +176,10 @@ impl ConditionalEffect for UpsertNext {
 
     fn checksum(&self) -> Checksum {
         self.0.item.checksum().then(Checksum::of(self.0.version.to_be_bytes()))
+    }
+
+    fn footprint(&self) -> Footprint {
+        self.0.footprint()
     }
 
     fn address(&self) -> (&str, Item) {

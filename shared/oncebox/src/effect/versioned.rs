@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use super::conditional::{Existing, Writer};
 use super::item_update::ItemUpdate;
 use crate::dynamodb::attributes::{Attributes, UpdateExpression, number, string};
-use crate::dynamodb::{ConditionalWrite, Item};
+use crate::dynamodb::{ConditionalWrite, Footprint, Item};
 use crate::format1;
 
 /// The version, or sequence, of the event that was applied last.
@@ -83,6 +83,10 @@ impl VersionedWrite {
             .build(&self.item.table, self.item.key.clone())
             .map(ConditionalWrite::Update)
             .map_err(|error| error.to_string())
+    }
+
+    pub(super) fn footprint(&self) -> Footprint {
+        self.item.footprint().versioned_by(&self.name(VERSION))
     }
 
     /// Returns the item's version if it is older than this write; 0 if it has none.

@@ -12,7 +12,7 @@ use super::trace::RecordTrace;
 use super::wait::{Comparison, Decision, Obstacle};
 use super::{Attempt, Verdict};
 use crate::dynamodb::guard::read_log;
-use crate::dynamodb::{Database, Turn};
+use crate::dynamodb::{Database, Footprint, Turn};
 use crate::effect::Reads;
 use crate::event::Envelope;
 use crate::inbox::{CallReceipt, Loss, Receipt, Redone, Written};
@@ -73,6 +73,7 @@ pub(crate) struct RedoNotes {
     pub(crate) comparison: Comparison,
     /// What the handler's last run would write.
     pub(crate) items: Vec<Written>,
+    pub(crate) footprint: Option<Footprint>,
     /// What that run has read or would check. Each read counts as a write that does not commute.
     pub(crate) reads: Vec<Written>,
     /// The writes of the items that it has read and does not delete, and that every addition changes.

@@ -5,7 +5,7 @@ use aws_sdk_dynamodb::types::TransactWriteItem;
 use super::fingerprint::Fingerprint;
 use super::{Committer, Delivery, MAX_INVOCATION, Verdict};
 use crate::dynamodb::guard::Seen;
-use crate::dynamodb::{Address, Intent, Item, ItemId};
+use crate::dynamodb::{Address, Footprint, Intent, Item, ItemId};
 use crate::effect::{ConditionalEffect, Outgoing, WriteKind, is_dated_marker};
 use crate::inbox::{CallReceipt, InboxKey, Receipt, Written, checksum, whole_seconds};
 use crate::sync::lock;
@@ -37,6 +37,7 @@ impl Committer {
         let notes = &mut *lock(&delivery.notes.after_restore);
         notes.reads = queries.chain(others.map(|one| Written::new(&one.table, one.id.as_ref(), false))).collect();
         (notes.items, notes.updates) = (Vec::new(), Vec::new());
+        notes.footprint = Some(Footprint::of_actions(actions));
         notes.has_condition = actions
             .iter()
             .filter_map(|action| action.update.as_ref())
@@ -64,7 +65,7 @@ impl Committer {
             let (table, key) = effect.address();
             let (item, notes) = (ItemId::new(table, &key), &mut *lock(&delivery.notes.after_restore));
             notes.items = vec![Written::new(table, Some(&item), effect.kind() != WriteKind::Assignment)];
-            notes.has_condition = effect.has_condition();
+            (notes.footprint, notes.has_condition) = (Some(effect.footprint()), effect.has_condition());
             if effect.kind() == WriteKind::DecidedByItem {
                 notes.reads.push(Written::new(table, Some(&item), false));
             }
@@ -98,7 +99,8 @@ impl Committer {
             ..Receipt::default()
         };
         if !receipt.no_writes && self.is_restored() {
-            receipt.items.clone_from(&lock(&notes.after_restore).items);
+            let notes = lock(&notes.after_restore);
+            (receipt.items, receipt.footprint) = (notes.items.clone(), notes.footprint);
         }
         if let Some(loss) = delivery.loss() {
             delivery.continue_receipt(&mut receipt, loss)?;

@@ -4,7 +4,7 @@ use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 use serde::{Deserialize, Serialize};
 
 use crate::dynamodb::attributes::Attributes;
-use crate::dynamodb::{Checksum, Item, ItemId, fnv};
+use crate::dynamodb::{Checksum, Footprint, Item, ItemId, fnv};
 use crate::event::sha256_hex;
 use crate::inbox_row;
 
@@ -54,6 +54,9 @@ pub(crate) struct Receipt {
     /// The items that it wrote, if the deployment had a span.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) items: Vec<Written>,
+    /// The attributes that it wrote in these items.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) footprint: Option<Footprint>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) call: Option<CallReceipt>,
     /// The commits of the event that restores have lost. A backup of a replaced table can still have one.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{Lost, Restore, unknown_order};
+use super::{Lost, Restore, collisions, unknown_order};
 use crate::inbox::{Difference, Written};
 
 /// Why the operator should compare the items of a redone event with the old tables.
@@ -18,7 +18,7 @@ pub enum Doubt {
     OtherWrites,
     /// Its redo has made the same writes, but would have emitted other data.
     OtherData,
-    /// A later event has written one of its items first.
+    /// A later event has written one of its items first, or may have.
     OtherOrder,
     /// It has no inbox row, so its order with another event that uses its items is a guess.
     UnknownOrder,
@@ -54,8 +54,9 @@ impl Restore {
         events.sort_by_key(|event| (event.turn, event.answer.at, event.place));
         let [mut checked, mut unchecked]: [Writers; 2] = Default::default();
         let (mut doubts, mut last_writers) = (Vec::new(), BTreeMap::<Written, &Lost>::new());
-        events.retain(|event| !event.answer.redone.as_ref().is_some_and(|redone| redone.settled));
-        for event @ Lost { answer, place, .. } in events {
+        events.retain(|event| !event.is_settled());
+        let passed = collisions::passed(&events);
+        for event @ Lost { answer, place, .. } in events.iter().copied() {
             // An assignment can leave an item as it was, so a handler that finds the same item proves nothing about it.
             let is_late = |write: &Written| {
                 if event.is_checked(*write) {
@@ -77,7 +78,9 @@ impl Restore {
             };
             let doubt = match answer.redone.as_ref().map(|redone| redone.difference) {
                 Some(Some(Difference::Writes)) => Some(Doubt::OtherWrites),
-                Some(_) if answer.items.iter().any(|write| is_late(write) || is_moved(write)) => {
+                Some(_)
+                    if passed.contains(place) || answer.items.iter().any(|write| is_late(write) || is_moved(write)) =>
+                {
                     Some(Doubt::OtherOrder)
                 }
                 Some(Some(Difference::Data)) => Some(Doubt::OtherData),
@@ -92,7 +95,10 @@ impl Restore {
         }
         let unknown = unknown_order::find(&Vec::from_iter(self.committed.iter().chain(&self.without_row)));
         doubts.extend(unknown.into_iter().map(|event| (event, Doubt::UnknownOrder)));
+        let raced = collisions::raced(&events, doubts.iter().map(|(event, _)| *event));
+        doubts.extend(raced.into_iter().map(|event| (event, Doubt::OtherOrder)));
         doubts.sort_by_key(|(event, _)| (event.answer.first_at, event.place));
+        doubts.dedup_by(|(one, _), (other, _)| std::ptr::eq(*one, *other));
         doubts
     }
 }

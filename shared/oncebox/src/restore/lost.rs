@@ -1,6 +1,7 @@
 //! One lost event, and its size in a request to its consumer.
 
 use crate::consumer::redo::{Answer, Message, Redo};
+use crate::dynamodb::Footprint;
 use crate::engine::{Comparison, Wait};
 use crate::inbox::Written;
 
@@ -124,6 +125,15 @@ impl Lost {
     /// Returns whether the redo of this event has found the item of a write as its first commit did.
     pub(super) fn is_checked(&self, write: Written) -> bool {
         self.answer.redone.as_ref().is_some_and(|redone| redone.checked.contains(&write))
+    }
+
+    /// Returns whether the tables had its writes already, from the backup or from an operator.
+    pub(super) fn is_settled(&self) -> bool {
+        self.answer.redone.as_ref().is_some_and(|redone| redone.settled)
+    }
+
+    pub(super) fn footprint(&self) -> Footprint {
+        self.answer.footprint.unwrap_or(Footprint::WHOLE_ITEM)
     }
 
     pub(super) fn reads_from(&self, writer: &Self) -> bool {

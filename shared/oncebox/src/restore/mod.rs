@@ -9,6 +9,7 @@
 //! `neighbours.rs` corrects their order. `swaps.rs` knows when that is no longer possible. `losses.rs` finds what no redo brings
 //! back, and `doubts.rs` what a redo has changed. `timing.rs` defines neighbours and rivals.
 
+mod collisions;
 mod doubts;
 mod losses;
 mod lost;

@@ -6,45 +6,30 @@
 use std::collections::BTreeMap;
 
 use super::Lost;
+use crate::dynamodb::Footprint;
 use crate::inbox::Written;
 
-/// Additions give the same result in any order, and so do versioned writes. Any other pair can differ.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Addition,
-    /// An `Insert` or an `Upsert`.
-    Versioned,
-    Other,
-}
-
-impl Kind {
-    fn of(event: &Lost, write: Written) -> Self {
-        // A receipt does not say whether its write was an addition or a versioned one.
-        if event.answer.has_row || event.answer.has_condition || !write.commutes() {
-            Self::Other
-        } else if event.updates(write) {
-            Self::Versioned
-        } else {
-            Self::Addition
-        }
-    }
-}
-
 pub(super) fn find<'a>(events: &[&'a Lost]) -> Vec<&'a Lost> {
-    // The kind of each item's first write, and whether the order of its writes matters.
-    let mut items = BTreeMap::<Written, (Kind, bool)>::new();
+    // How many writes of each kind each item has.
+    let mut items = BTreeMap::<Written, BTreeMap<Footprint, usize>>::new();
     for event in events {
         for write in &event.answer.items {
-            let kind = Kind::of(event, *write);
-            let item = items.entry(write.as_read());
-            item.and_modify(|(first, matters)| *matters |= kind != *first || kind == Kind::Other)
-                .or_insert((kind, false));
+            *items.entry(write.as_read()).or_default().entry(used_by(event)).or_default() += 1;
         }
     }
-    let order_matters = |write: &Written| {
-        items.get(&write.as_read()).is_some_and(|(_, matters)| *matters) || items.contains_key(&write.of_any_item())
+    let order_matters = |event: &&Lost| {
+        let own = used_by(event);
+        let keys = event.answer.items.iter().flat_map(|write| [write.as_read(), write.of_any_item()]);
+        keys.filter_map(|key| items.get_key_value(&key)).any(|(key, writes)| {
+            let is_of_another = |kind: Footprint, count: usize| kind != own || count > 1 || key.item().is_none();
+            writes.iter().any(|(kind, count)| is_of_another(*kind, *count) && own.collides_with(*kind))
+        })
     };
-    let is_guess =
-        |event: &&Lost| !event.answer.has_row && !event.answer.redone.as_ref().is_some_and(|redone| redone.settled);
-    events.iter().copied().filter(is_guess).filter(|event| event.answer.items.iter().any(order_matters)).collect()
+    events.iter().copied().filter(|event| !event.answer.has_row && !event.is_settled()).filter(order_matters).collect()
+}
+
+/// Without a row, nothing says whether the item had refused the event before, and any other write can change that.
+fn used_by(event @ Lost { answer, .. }: &Lost) -> Footprint {
+    let can_be_refused = !answer.has_row && (answer.has_condition || answer.error.is_some());
+    if can_be_refused { Footprint::WHOLE_ITEM } else { event.footprint() }
 }

@@ -1,0 +1,71 @@
+//! Finds the redone events that write the same attribute as another event, although no handler would notice a new order.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::lost::{Lost, MAX_COMPARED};
+use crate::dynamodb::Footprint;
+use crate::inbox::Written;
+
+/// Returns the places of the events that a later one has passed, if one of the two is an upsert. The other rules take an upsert
+/// for an addition. The events are in the order of their commits to the restored tables.
+pub(super) fn passed(events: &[&Lost]) -> BTreeSet<usize> {
+    // The latest place of each kind of write of each item.
+    let mut items = BTreeMap::<Written, BTreeMap<Footprint, usize>>::new();
+    let mut passed = BTreeSet::new();
+    for event in events {
+        let Some(own) = event.answer.footprint else { continue };
+        let has_passed = |(other, place): (&Footprint, &usize)| {
+            *place > event.place && (own.is_versioned() || other.is_versioned()) && own.collides_with(*other)
+        };
+        for write in &event.answer.items {
+            let places = items.entry(write.as_read()).or_default();
+            if places.iter().any(has_passed) {
+                passed.insert(event.place);
+            }
+            places.entry(own).and_modify(|latest| *latest = event.place.max(*latest)).or_insert(event.place);
+        }
+    }
+    passed
+}
+
+/// Returns the last event of each item whose receipt can be swapped with that of a rival. It leaves out the items of the events
+/// that are `listed` already, because a busy item would hide all others.
+pub(super) fn raced<'a>(events: &[&'a Lost], listed: impl Iterator<Item = &'a Lost>) -> Vec<&'a Lost> {
+    let mut named: BTreeSet<u32> = listed.flat_map(Lost::known_items).collect();
+    let mut events = Vec::from_iter(events.iter().copied().filter(|event| event.answer.redone.is_some()));
+    events.sort_by_key(|event| (event.answer.first_at, event.place));
+    let mut raced = Vec::new();
+    while let Some(event) = events.pop() {
+        let rivals = events.iter().rev().take(MAX_COMPARED).take_while(|other| other.is_concurrent(event));
+        let mut open = event.answer.items.iter().filter(|write| write.item().is_none_or(|item| !named.contains(&item)));
+        if open.any(|write| rivals.clone().any(|rival| event.can_swap_unnoticed(*write, rival))) {
+            named.extend(event.known_items());
+            raced.push(event);
+        }
+    }
+    raced
+}
+
+impl Lost {
+    fn known_items(&self) -> impl Iterator<Item = u32> {
+        self.answer.items.iter().filter_map(|write| write.item())
+    }
+
+    /// Returns whether the item of this write can depend on the order with the rival, while no read proves that order.
+    fn can_swap_unnoticed(&self, own: Written, rival: &Self) -> bool {
+        let is_same_item = |other: &&Written| match own.item().zip(other.item()) {
+            Some((one, other)) => one == other,
+            // A raw put does not show its key.
+            None => own.of_any_item() == other.of_any_item() && self.answer.aggregate == rival.answer.aggregate,
+        };
+        let is_open = |other: &Written| self.sets_unchecked(own) || rival.sets_unchecked(*other);
+        self.footprint().collides_with(rival.footprint())
+            && rival.answer.items.iter().filter(is_same_item).any(is_open)
+            && !self.shares_queue(rival)
+    }
+
+    /// Such a write can leave an item as it was, so even a rival that finds the same item proves nothing about their order.
+    fn sets_unchecked(&self, write: Written) -> bool {
+        (!write.commutes() || self.footprint().is_versioned()) && !self.is_checked(write)
+    }
+}
