@@ -151,3 +151,35 @@ async fn no_command_names_an_addition_beside_one_with_a_row() {
         assert_eq!(redo(&shop).await, []);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn every_command_names_an_event_that_was_in_its_queue_at_the_backup() {
+    let events = [body(1, "sell"), event("Change", "1", json!({})), event("Project", "1", json!({"item": "stock"}))];
+    for (old, is_from_queue) in events.iter().flat_map(|old| [(old, false), (old, true)]) {
+        let (mut shop, backup) = shop_without_rows().await;
+        send(&mut shop, &["set 15"]).await;
+        assert_eq!(shop.send_body(dated(old, shop.database.now() - Duration::from_hours(3))).await, "applied");
+        shop.restore(&backup).await;
+        if is_from_queue {
+            shop.deliver(&shop.kept[1], 1).await;
+        }
+        for _ in 0..2 {
+            assert_eq!(redo(&shop).await, [(1, Doubt::UnknownOrder)], "{old}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_restore_does_not_name_the_old_events_of_the_first() {
+    let (mut shop, backup) = shop_without_rows().await;
+    for _ in 0..2 {
+        send_sale(&mut shop, 3600).await;
+    }
+    shop.restore(&backup).await;
+    for _ in 0..2 {
+        assert_eq!(redo(&shop).await.len(), 2);
+    }
+    let backup = shop.backup().await;
+    shop.restore(&backup).await;
+    assert_eq!(redo(&shop).await, []);
+}

@@ -153,10 +153,7 @@ fn describe(doubt: Doubt) -> (&'static str, &'static str) {
             "other order",
             "another event has written the same item, and the two can have had the other order before the restore",
         ),
-        _ => (
-            "unknown order",
-            "without an inbox row, its order with other events of its items is a guess; if it occurred before the backup, only this command lists it",
-        ),
+        _ => ("unknown order", "without an inbox row, its order with other events of its items is a guess"),
     }
 }
 

@@ -204,27 +204,33 @@ impl RedoRequest<'_> {
         }
         let forecasts: Vec<_> = open.iter().map(|task| self.forecast(task)).collect();
         let answers: Vec<_> = stream::iter(forecasts).buffered(concurrency).collect().await;
-        // Without a row, only the item shows whether the event is missing.
-        let is_lost = |(answer, verdict): &(Answer, Verdict)| {
-            answer.has_row || answer.wait.is_some() || matches!(verdict, Verdict::Applied | Verdict::Transient(_))
-        };
-        let (lost, others): (Vec<_>, Vec<_>) = answers.into_iter().partition(is_lost);
-        let others = others.into_iter().filter(|(answer, _)| with_committed && self.may_be_redone(answer));
-        committed.extend(others.map(|(answer, _)| Answer { is_committed: true, ..answer }));
+        let mut lost = Vec::new();
+        for (task, (answer, verdict)) in open.iter().zip(answers) {
+            // Without a row, only the item shows whether the event is missing.
+            if answer.has_row || answer.wait.is_some() || matches!(verdict, Verdict::Applied | Verdict::Transient(_)) {
+                lost.push(answer);
+            } else if with_committed && self.backup_may_lack(task, answer.first_at, &verdict) {
+                committed.push(Answer { is_committed: true, ..answer });
+            }
+        }
         committed.retain(|answer| {
             answer.is_committed
                 && (!answer.items.is_empty()
                     || answer.redone.as_ref().is_some_and(|redone| redone.difference.is_some()))
         });
-        Ok(lost.into_iter().map(|(answer, _)| answer).chain(committed).collect())
+        Ok(lost.into_iter().chain(committed).collect())
     }
 
-    /// Returns whether the backup cannot have had an event without a row, although its item has it or refuses it. A skipped type
+    /// Returns whether the backup can have lacked an event without a row, although its item has it or refuses it. A skipped type
     /// does not count, because it only advances a version.
-    fn may_be_redone(&self, Answer { first_at, event_type, .. }: &Answer) -> bool {
-        let span = self.processor.committer.restore_spans.latest();
-        span.is_some_and(|(from, until)| from < *first_at && *first_at <= until)
-            && self.processor.handlers.contains_key(event_type.as_str())
+    fn backup_may_lack(&self, task: &Task, occurred_at: Timestamp, verdict: &Verdict) -> bool {
+        let Some((backup, end)) = self.processor.committer.restore_spans.latest() else { return false };
+        // An older event can have waited in its queue at the time of the backup.
+        let may_have_waited = match verdict {
+            Verdict::Duplicate => lock(&task.notes.after_restore).may_be_redone,
+            _ => verdict.error().is_some(),
+        };
+        task.has_handler && occurred_at <= end && (backup < occurred_at || may_have_waited)
     }
 
     /// Returns what a redo would do now. An event at an edge names its items too, so that only their users wait for it.

@@ -220,6 +220,10 @@ impl ConditionalEffect for ChangeOnce {
         self.change.item.checksum()
     }
 
+    fn may_be_redone_in(&self, item: &Item) -> bool {
+        self.ids.is_redone_in(item)
+    }
+
     fn has_condition(&self) -> bool {
         !self.change.conditions.is_empty()
     }

@@ -31,6 +31,11 @@ pub(crate) trait ConditionalEffect: Debug + Send + Sync + 'static {
     /// Returns which attributes it writes, apart from the markers of its event.
     fn footprint(&self) -> Footprint;
 
+    /// Returns whether an item that has the event can have got it after the latest restore, and its order can matter.
+    fn may_be_redone_in(&self, _item: &Item) -> bool {
+        self.footprint().is_versioned()
+    }
+
     /// Returns whether the handler has added a condition.
     fn has_condition(&self) -> bool {
         false

@@ -18,6 +18,7 @@ use crate::dynamodb::{ConditionalWrite, FailedWrite, Item, PendingCommit, WriteE
 use crate::effect::{AppliedIds, Change, ChangeOnce, ConditionalEffect, Effects, Existing, Outgoing, Writer};
 use crate::event::{Envelope, short_hash};
 use crate::inbox::{InboxKey, TransactionFailure};
+use crate::sync::lock;
 
 impl Committer {
     /// Commits an insert or an upsert.
@@ -84,7 +85,15 @@ impl Committer {
     /// Adds to a change what its item needs to recognise the event.
     pub(crate) fn remember(&self, change: Change, delivery: &Delivery<'_>) -> ChangeOnce {
         let ids = AppliedIds::new(self.writer(delivery), delivery.now, self.inbox_window);
-        let ids = if self.writes_inbox_rows() { ids } else { ids.without_inbox_row(delivery.event) };
+        let event = delivery.event;
+        let ids = match self.restore_spans.latest() {
+            _ if self.writes_inbox_rows() => ids,
+            // The time of a later event shows that the backup has lacked it.
+            Some((backup, end)) if event.occurred_at().ok().flatten() <= Some(backup) => {
+                ids.without_inbox_row(event).after_restore(event, end)
+            }
+            _ => ids.without_inbox_row(event),
+        };
         change.remember(ids, &self.measured_items)
     }
 
@@ -94,13 +103,16 @@ impl Committer {
             return Verdict::Permanent(problem);
         }
         let (table, key) = effect.address();
-        match self.database.get(table, key).await {
-            Err(error) => Verdict::failed(&error),
-            Ok(existing) => match self.explain_existing(effect, existing.as_ref(), delivery, false) {
-                Attempt::Done(verdict) => verdict,
-                // Nothing speaks against the write.
-                Attempt::Rerun | Attempt::Outdated => Verdict::Applied,
-            },
+        let existing = match self.database.get(table, key).await {
+            Ok(existing) => existing,
+            Err(error) => return Verdict::failed(&error),
+        };
+        lock(&delivery.notes.after_restore).may_be_redone =
+            existing.as_ref().is_some_and(|item| effect.may_be_redone_in(item));
+        match self.explain_existing(effect, existing.as_ref(), delivery, false) {
+            Attempt::Done(verdict) => verdict,
+            // Nothing speaks against the write.
+            Attempt::Rerun | Attempt::Outdated => Verdict::Applied,
         }
     }
 

@@ -18,7 +18,7 @@ pub struct Restore {
     pub(super) events: Vec<Lost>,
     /// The events that have written to the restored tables.
     pub(super) committed: Vec<Lost>,
-    /// The events of the span that have no inbox row, and that their items have already or refuse. They have no place in the order.
+    /// The events without an inbox row that the backup may lack, and that their items have or refuse. They have no place in the order.
     pub(super) without_row: Vec<Lost>,
     /// The consumer and the key of each event that was found.
     pub(super) found: BTreeSet<(String, String)>,
