@@ -101,11 +101,21 @@ fn print_losses(screen: &mut Screen, losses: &[&Loss]) {
         Kind::Write => "write with event",
         Kind::Event => "event in no outbox",
     };
-    let rows = losses.iter().take(MAX_LISTED).map(|Loss { kind, writer, key, aggregate, committed_at, .. }| {
-        let entity = aggregate.clone().unwrap_or_default();
-        [wording::time(*committed_at), name(*kind).to_owned(), writer.clone(), key.clone(), entity]
-    });
-    screen.table(["COMMITTED (UTC)", "LOST", "OF", "KEY", "ENTITY"], rows);
+    let rows = losses.iter().take(MAX_LISTED).map(
+        |Loss { kind, writer, key, aggregate, committed_at, is_at_edge, .. }| {
+            let entity = aggregate.clone().unwrap_or_default();
+            let in_backup = if *is_at_edge { "maybe" } else { "no" };
+            [
+                wording::time(*committed_at),
+                name(*kind).to_owned(),
+                writer.clone(),
+                key.clone(),
+                entity,
+                in_backup.to_owned(),
+            ]
+        },
+    );
+    screen.table(["COMMITTED (UTC)", "LOST", "OF", "KEY", "ENTITY", "IN BACKUP"], rows);
     let advice = losses.iter().map(|loss| match loss.kind {
         _ if loss.may_be_undone => "the redo of an earlier event can undo a write that you have repeated; when no event waits, compare these entities with the old tables, and add --accept-losses again",
         Kind::Request | Kind::Write => "copy the writes of APIs from the old tables if the restored ones lack them, or do without them; then add --accept-losses",

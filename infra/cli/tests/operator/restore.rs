@@ -154,6 +154,8 @@ async fn a_restore_brings_back_the_writes_names_what_is_lost_and_repeats_nothing
     assert_eq!((status, results(&forecast)), (1, expected.map(String::from).into()), "{forecast}");
     let key = lost["headers"]["idempotency-key"].as_str().unwrap();
     assert!(column(&forecast["losses"], "key").iter().any(|lost| lost.ends_with(key)), "{forecast}");
+    let certain = forecast["losses"].as_array().unwrap().iter().filter(|loss| loss["is_at_edge"] == false);
+    assert_eq!(certain.count(), 2, "the lost request and its write: {forecast}");
     let printed = tool.text(&["replay", "--restore", "--dry-run"]);
     assert!(printed.find("--accept-losses") < printed.find("add --lost or --done"), "{printed}");
     for part in

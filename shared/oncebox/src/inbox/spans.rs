@@ -111,6 +111,11 @@ impl Spans {
         self.0.iter().find(|span| at <= span.until && !is_in_backup(span)).map(|span| span.until)
     }
 
+    /// Returns whether a backup can have a commit that was built `at` and sent within `timeout`, but need not.
+    pub(crate) fn is_at_edge(&self, at: Timestamp, timeout: Duration) -> bool {
+        self.0.iter().any(|span| Side::of(at.as_microsecond(), whole_seconds(timeout), span) == Side::Near)
+    }
+
     /// Returns what this deployment stores in `oncebox_restore`.
     pub(crate) fn mark(&self) -> Option<i64> {
         self.latest().map(|(_, until)| until.as_millisecond())

@@ -26,6 +26,8 @@ pub struct LostWrite {
     pub at: Timestamp,
     /// The end of the span that has lost it.
     pub span_end: Timestamp,
+    /// Whether the restored tables may have it after all.
+    pub is_at_edge: bool,
     /// Whether an earlier event of its aggregate is still lost. Its redo could undo this write, if the operator has repeated it.
     pub follows_lost_event: bool,
     /// Whether an earlier event of its aggregate is lost, or was redone.
@@ -50,6 +52,7 @@ impl LostWrite {
             aggregate,
             at,
             span_end,
+            is_at_edge: spans.is_at_edge(at, timeout),
             follows_lost_event: false,
             follows_event: false,
             of,
@@ -78,7 +81,7 @@ impl LostWrite {
         Ok(lost.into_values().collect())
     }
 
-    fn of_row(writer: String, key: String, Loss { commit, receipt, .. }: &Loss) -> Self {
+    fn of_row(writer: String, key: String, Loss { commit, receipt, is_certain, .. }: &Loss) -> Self {
         let first = receipt.as_ref().and_then(|receipt| receipt.earlier.first()).unwrap_or(commit);
         Self {
             writer,
@@ -86,6 +89,7 @@ impl LostWrite {
             aggregate: None,
             at: Timestamp::from_microsecond(first.at).unwrap_or_default(),
             span_end: Timestamp::from_millisecond(commit.until).unwrap_or_default(),
+            is_at_edge: !is_certain,
             follows_lost_event: false,
             follows_event: false,
             of: receipt.as_ref().and_then(|receipt| receipt.of),

@@ -38,6 +38,8 @@ pub(crate) struct Loss {
     pub(crate) aggregate: Option<String>,
     /// Epoch milliseconds.
     pub(crate) committed_at: i64,
+    /// Whether the restored tables may have it after all.
+    pub(crate) is_at_edge: bool,
     pub(crate) is_accepted: bool,
     /// Whether it was accepted before the redo of an earlier event, so that the operator must look at it again.
     pub(crate) may_be_undone: bool,
@@ -78,6 +80,7 @@ impl Loss {
             key,
             aggregate,
             committed_at: write.at.as_millisecond(),
+            is_at_edge: write.is_at_edge,
             is_accepted: false,
             may_be_undone: false,
             write,
