@@ -66,6 +66,10 @@ impl Print for Restored {
         screen.table(["COMMITTED (UTC)", "CONSUMER", "EVENT", "ENTITY", "WAITS"], rows);
         let reasons: BTreeSet<String> = waiting.iter().take(MAX_LISTED).filter_map(|event| why(event)).collect();
         screen.list("Why", reasons);
+        screen.list(
+            "Where to look",
+            BTreeSet::from_iter(waiting.iter().take(MAX_LISTED).filter_map(|event| written_tables(event))),
+        );
         if has_question_beside_an_edge(&self.waiting) {
             screen.line("An event can need the writes of one at the edge. First give --done to all edge events whose writes the tables have. Only then give --lost once, without --event.");
         } else if has_question_after_another(&self.waiting) {
@@ -82,7 +86,8 @@ impl Print for Restored {
         if self.is_dry_run {
             screen.line(DRY_RUN);
         } else if self.redone.is_some() && !self.needs_attention() {
-            let apis = (!self.losses.is_empty()).then(|| "start the APIs that you have stopped".to_owned());
+            let apis =
+                self.apis.iter().map(|name| format!("if you have stopped {name}, give it its earlier concurrency"));
             let has_requests = self.losses.iter().any(|loss| matches!(loss.kind, Kind::Request));
             let clients = has_requests.then(|| {
                 "tell the clients of the lost requests whether you have kept their writes, because a repeat gets status 410".to_owned()
@@ -179,6 +184,10 @@ fn has_question_after_another(waiting: &[Waiting]) -> bool {
     later.any(|event| matches!(event.reason, "differs" | "failed"))
 }
 
+fn written_tables(Waiting { consumer, event_type, error, tables, .. }: &Waiting) -> Option<String> {
+    (error.is_some() && !tables.is_empty()).then(|| format!("{consumer} writes {} for {event_type}", tables.join(", ")))
+}
+
 fn why(event: &Waiting) -> Option<String> {
     let (reason, error) = (event.reason.replace('_', " "), event.error.as_ref()?);
     Some(if event.reason == "depends" {
@@ -194,9 +203,9 @@ mod tests {
     use super::*;
 
     fn waiting(reason: &'static str, behind: Option<&str>) -> Waiting {
-        let (consumer, event_id, event_type, aggregate, error) = Default::default();
+        let (consumer, event_id, event_type, aggregate, error, tables) = Default::default();
         let behind = behind.map(str::to_owned);
-        Waiting { consumer, event_id, event_type, aggregate, committed_at: 0, reason, error, behind }
+        Waiting { consumer, event_id, event_type, aggregate, committed_at: 0, reason, error, behind, tables }
     }
 
     #[test]

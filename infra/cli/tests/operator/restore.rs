@@ -158,6 +158,7 @@ async fn a_restore_brings_back_the_writes_names_what_is_lost_and_repeats_nothing
     assert_eq!(certain.count(), 2, "the lost request and its write: {forecast}");
     let printed = tool.text(&["replay", "--restore", "--dry-run"]);
     assert!(printed.find("--accept-losses") < printed.find("add --lost or --done"), "{printed}");
+    assert!(printed.contains("inventory writes stock-restored"), "{printed}");
     for part in
         ["charges-restored", "the table stock-restored has no backups", "add --lost or --done", "--accept-losses"]
     {
@@ -199,6 +200,7 @@ async fn a_restore_brings_back_the_writes_names_what_is_lost_and_repeats_nothing
     assert!(finished.status.success() && printed.contains("oncebox resume billing"), "{printed}");
     assert!(printed.contains("other writes (1 event)") && printed.contains(of_both), "{printed}");
     assert!(printed.contains("tell the clients of the lost requests"), "{printed}");
+    assert!(printed.contains(&format!("if you have stopped {api}")), "{printed}");
     let again = tool.json(&["replay", "--restore", "--dry-run"]).1;
     assert_eq!(column(&again["to_compare"], "event_id"), [of_both]);
 

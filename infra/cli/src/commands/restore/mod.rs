@@ -83,6 +83,9 @@ pub(crate) struct Restored {
     pub(crate) tables: Tables,
     /// The consumers whose queues are paused.
     pub(crate) paused: Vec<String>,
+    /// The functions of the producers with a span.
+    #[serde(skip)]
+    pub(crate) apis: Vec<String>,
     #[serde(skip)]
     pub(crate) scope: String,
     /// The consumer that `--consumer` has selected.
@@ -103,6 +106,8 @@ pub(crate) struct Waiting {
     pub(crate) error: Option<String>,
     /// The id of the earlier event that holds it back, or the lost write that does.
     pub(crate) behind: Option<String>,
+    /// The tables that its handler would write, as far as they are known.
+    pub(crate) tables: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -150,6 +155,7 @@ pub(crate) async fn run(
     let only = functions.select(system, replay.consumer.as_deref(), &producers)?;
     let mut report = Restored { is_dry_run: writing.dry_run, scope: system.scope.clone(), only, ..Restored::default() };
     report.tables = Tables::read(aws, system, &Vec::from_iter(functions.all.iter().chain(&producers.all))).await?;
+    report.apis = producers.all.iter().map(|(function, _)| function.name.clone()).collect();
     report.tables.gaps.extend(producers.gaps(aws));
     for (function, _) in &functions.all {
         report.refuse_unless_named(report.tables.check_restored(function.owner()))?;
@@ -538,6 +544,12 @@ impl Restored {
                     reason,
                     error: answer.error.clone().filter(|_| reason != "behind"),
                     behind: behind.clone(),
+                    tables: self
+                        .tables
+                        .of(consumer)
+                        .filter(|table| event.may_write(table))
+                        .map(str::to_owned)
+                        .collect(),
                 });
             }
         }

@@ -67,6 +67,10 @@ impl Tables {
         Ok(found)
     }
 
+    pub(super) fn of(&self, function: &str) -> impl Iterator<Item = &str> {
+        self.tables.iter().filter(move |used| used.function == function).map(|used| used.table.as_str())
+    }
+
     fn find_users_without_span(&mut self, system: &System, span_end: Timestamp) {
         for function in &system.functions {
             if function.setting("RESTORE_SPAN").is_none()
