@@ -1,4 +1,4 @@
-use super::InboxTable;
+use super::{InboxTable, Receipt};
 use crate::dynamodb::attributes::Attributes;
 use crate::dynamodb::{Database, StoreError};
 use crate::inbox_row;
@@ -11,6 +11,8 @@ pub struct AppliedEvent {
     pub event_type: String,
     /// Epoch milliseconds of the invocation that committed the effect.
     pub applied_at: i64,
+    /// Whether that invocation has redone the event after a restore.
+    pub is_redone: bool,
 }
 
 impl AppliedEvent {
@@ -42,6 +44,7 @@ impl AppliedEvent {
         Ok(row.map(|row| Self {
             event_type: row.string(inbox_row::EVENT_TYPE).unwrap_or_default().into_owned(),
             applied_at: row.number(inbox_row::PROCESSED_AT).unwrap_or_default(),
+            is_redone: Receipt::read(&row).and_then(|receipt| receipt.redone).is_some_and(|redone| !redone.settled),
         }))
     }
 }

@@ -95,6 +95,8 @@ impl Tables<'_> {
             let is_in_span = spans.is_some_and(|spans| spans.end_of_loss(at, self.function.timeout).is_some());
             let detail = if is_in_span {
                 "near the backup or after it; oncebox replay --restore --dry-run shows whether it is still lost"
+            } else if applied.is_redone {
+                "redone after a restore"
             } else {
                 ""
             };
