@@ -35,7 +35,8 @@ impl Print for Health {
             let concerns = self.concerns.iter().filter(|concern| concern.needs_person == needs_person);
             screen.list(title, concerns.map(|concern| concern.text.clone()));
         }
-        screen.next(self.concerns.iter().flat_map(|concern| concern.next.clone()));
+        let mut seen = BTreeSet::new();
+        screen.next(self.concerns.iter().flat_map(|concern| &concern.next).filter(|step| seen.insert(*step)).cloned());
     }
 }
 
