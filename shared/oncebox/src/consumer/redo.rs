@@ -367,7 +367,7 @@ impl Task {
                 .is_some_and(|receipt| receipt.data.is_some()),
             has_call: self.notes.lost_receipt().is_some_and(|receipt| receipt.call.is_some()),
             items: notes.committed.as_ref().map_or(&notes.items, |receipt| &receipt.items).clone(),
-            footprint: notes.committed.as_ref().map_or(notes.footprint, |receipt| receipt.footprint),
+            footprint: notes.committed.as_ref().map_or(&notes.footprint, |receipt| &receipt.footprint).clone(),
             reads: notes.reads.clone(),
             has_condition: notes.has_condition,
             began_at: self

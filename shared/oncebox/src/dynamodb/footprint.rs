@@ -1,60 +1,90 @@
 //! Which attributes a commit writes. After a restore, this shows whether the order of two writes of an item can matter.
 
+use std::collections::BTreeSet;
+
 use aws_sdk_dynamodb::types::{TransactWriteItem, Update};
 use serde::{Deserialize, Serialize};
 
 use super::fnv;
 
-/// The bits of a set of attributes. Every reader of JSON keeps a number of this size exact.
-const BITS: u32 = 53;
-/// Stands for the item itself, which an insert creates. No attribute has this bit.
-const EXISTENCE: u64 = 1 << (BITS - 1);
+/// With more names, a footprint stands for all attributes, so that its inbox row stays within one write unit.
+const MAX_NAMES: usize = 24;
 
-/// Each name of an attribute has one bit. If two names have the same, an event is listed without need.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// It has a checksum of each name. If two names have the same, an event is listed without need.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Footprint {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    whole: Option<Whole>,
     /// What it sets or removes.
-    sets: u64,
-    adds: u64,
-    /// A checksum of the name of an upsert's version.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    sets: BTreeSet<u32>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    adds: BTreeSet<u32>,
+    /// The version of an upsert.
+    #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<u32>,
+}
+
+/// A write of all attributes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Whole {
+    Insert,
+    Replace,
 }
 
 impl Footprint {
     /// A put, a delete, or a write that is not known.
-    pub(crate) const WHOLE_ITEM: Self = Self { sets: (1 << BITS) - 1, adds: 0, version: None };
+    pub(crate) const WHOLE_ITEM: &Self = &Self::whole(Whole::Replace);
     /// An insert succeeds only before all updates of its item.
-    pub(crate) const INSERT: Self = Self { sets: 0, adds: EXISTENCE, version: None };
+    pub(crate) const INSERT: &Self = &Self::whole(Whole::Insert);
+
+    const fn whole(kind: Whole) -> Self {
+        Self { whole: Some(kind), sets: BTreeSet::new(), adds: BTreeSet::new(), version: None }
+    }
 
     pub(crate) fn of_actions(actions: &[TransactWriteItem]) -> Self {
         if actions.iter().any(|action| action.put.is_some() || action.delete.is_some()) {
-            return Self::WHOLE_ITEM;
+            return Self::WHOLE_ITEM.clone();
         }
         actions.iter().filter_map(|action| action.update.as_ref()).fold(Self::default(), Self::update)
     }
 
-    pub(crate) fn set(self, name: &str) -> Self {
-        Self { sets: self.sets | bit(name), ..self }
+    pub(crate) fn set(mut self, name: &str) -> Self {
+        self.sets.insert(checksum(name));
+        self.bounded()
     }
 
-    pub(crate) fn add(self, name: &str) -> Self {
-        Self { adds: self.adds | bit(name), ..self }
+    pub(crate) fn add(mut self, name: &str) -> Self {
+        self.adds.insert(checksum(name));
+        self.bounded()
     }
 
-    /// Makes it the footprint of an upsert whose version has this name.
+    /// Makes it the footprint of an upsert whose version has this name. Call it last.
     pub(crate) fn versioned_by(self, name: &str) -> Self {
-        Self { version: Some(fnv(name.bytes())), ..self.set(name) }
+        Self { version: Some(checksum(name)), ..self.set(name) }
     }
 
-    pub(crate) fn is_versioned(self) -> bool {
+    pub(crate) fn is_versioned(&self) -> bool {
         self.version.is_some()
     }
 
     /// Returns whether an item can depend on the order of the two. A common version keeps upserts in order.
-    pub(crate) fn collides_with(self, other: Self) -> bool {
-        let shared = (self.sets & (other.sets | other.adds)) | (self.adds & other.sets);
-        shared != 0 && !(self.is_versioned() && self.version == other.version)
+    pub(crate) fn collides_with(&self, other: &Self) -> bool {
+        (self.overwrites(other) || other.overwrites(self)) && !(self.is_versioned() && self.version == other.version)
+    }
+
+    fn overwrites(&self, other: &Self) -> bool {
+        self.whole == Some(Whole::Replace) || !self.sets.is_disjoint(&other.sets) || !self.sets.is_disjoint(&other.adds)
+    }
+
+    fn bounded(self) -> Self {
+        if self.whole.is_some() || self.sets.len() + self.adds.len() > MAX_NAMES {
+            Self::WHOLE_ITEM.clone()
+        } else {
+            self
+        }
     }
 
     /// Every name counts, also that of an operand, because the result depends on it.
@@ -74,8 +104,8 @@ impl Footprint {
     }
 }
 
-fn bit(name: &str) -> u64 {
-    1 << (fnv(name.bytes()) % (BITS - 1))
+fn checksum(name: &str) -> u32 {
+    fnv(name.bytes()) % 100_000
 }
 
 #[cfg(test)]
@@ -88,26 +118,29 @@ mod tests {
         let update = Update::builder().table_name("t").set_key(Some(strings([("id", "a")])));
         let update = update.update_expression("set #0=if_not_exists(b,:1)\nAdd c :1, d :1 REMOVE e");
         let update = update.expression_attribute_names("#0", "a").build().unwrap();
-        let none = Footprint::default();
-        assert_eq!(none.update(&update), none.set("a").set("b").add("c").add("d").set("e"));
+        let none = Footprint::default;
+        assert_eq!(none().update(&update), none().set("a").set("b").add("c").add("d").set("e"));
     }
 
     #[test]
     fn writes_collide_if_one_sets_what_the_other_writes() {
-        let none = Footprint::default();
-        let (set, add, upsert) = (none.set("a"), none.add("a"), none.set("a").versioned_by("version"));
+        let sets = |name: &str, count| (0..count).fold(Footprint::default(), |all, at| all.set(&format!("{name}{at}")));
+        let (set, add) = (&sets("a", 1), &Footprint::default().add("a0"));
+        let upsert = &sets("a", 1).versioned_by("version");
         for (one, other, collides) in [
             (set, set, true),
             (set, add, true),
             (add, add, false),
-            (set, none.set("b"), false),
-            (upsert, upsert, false),
+            (&sets("a", MAX_NAMES), &sets("b", MAX_NAMES), false),
+            (&sets("a", 100), add, true),
+            (&sets("a", 100).versioned_by("version"), upsert, false),
             (upsert, add, true),
-            (upsert, set.versioned_by("shipping"), true),
+            (upsert, &sets("a", 1).versioned_by("shipping"), true),
             (Footprint::INSERT, set, false),
             (Footprint::INSERT, Footprint::WHOLE_ITEM, true),
         ] {
             assert_eq!([one.collides_with(other), other.collides_with(one)], [collides; 2], "{one:?} {other:?}");
+            assert!(serde_json::to_string(one).unwrap().len() < 180);
         }
     }
 }

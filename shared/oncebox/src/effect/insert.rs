@@ -96,7 +96,7 @@ impl ConditionalEffect for Insert {
     }
 
     fn footprint(&self) -> Footprint {
-        Footprint::INSERT
+        Footprint::INSERT.clone()
     }
 
     fn address(&self) -> (&str, Item) {

@@ -100,7 +100,7 @@ impl Committer {
         };
         if !receipt.no_writes && self.is_restored() {
             let notes = lock(&notes.after_restore);
-            (receipt.items, receipt.footprint) = (notes.items.clone(), notes.footprint);
+            (receipt.items, receipt.footprint) = (notes.items.clone(), notes.footprint.clone());
         }
         if let Some(loss) = delivery.loss() {
             delivery.continue_receipt(&mut receipt, loss)?;

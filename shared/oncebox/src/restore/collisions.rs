@@ -10,12 +10,12 @@ use crate::inbox::Written;
 /// for an addition. The events are in the order of their commits to the restored tables.
 pub(super) fn passed(events: &[&Lost]) -> BTreeSet<usize> {
     // The latest place of each kind of write of each item.
-    let mut items = BTreeMap::<Written, BTreeMap<Footprint, usize>>::new();
+    let mut items = BTreeMap::<Written, BTreeMap<&Footprint, usize>>::new();
     let mut passed = BTreeSet::new();
     for event in events {
-        let Some(own) = event.answer.footprint else { continue };
-        let has_passed = |(other, place): (&Footprint, &usize)| {
-            *place > event.place && (own.is_versioned() || other.is_versioned()) && own.collides_with(*other)
+        let Some(own) = &event.answer.footprint else { continue };
+        let has_passed = |(other, place): (&&Footprint, &usize)| {
+            *place > event.place && (own.is_versioned() || other.is_versioned()) && own.collides_with(other)
         };
         for write in &event.answer.items {
             let places = items.entry(write.as_read()).or_default();

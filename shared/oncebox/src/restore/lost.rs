@@ -132,8 +132,8 @@ impl Lost {
         self.answer.redone.as_ref().is_some_and(|redone| redone.settled)
     }
 
-    pub(super) fn footprint(&self) -> Footprint {
-        self.answer.footprint.unwrap_or(Footprint::WHOLE_ITEM)
+    pub(super) fn footprint(&self) -> &Footprint {
+        self.answer.footprint.as_ref().unwrap_or(Footprint::WHOLE_ITEM)
     }
 
     pub(super) fn reads_from(&self, writer: &Self) -> bool {
