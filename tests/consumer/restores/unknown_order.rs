@@ -183,3 +183,13 @@ async fn a_second_restore_does_not_name_the_old_events_of_the_first() {
     shop.restore(&backup).await;
     assert_eq!(redo(&shop).await, []);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_insert_is_named_if_another_write_can_have_refused_it() {
+    let (mut shop, backup) = shop_without_rows().await;
+    send(&mut shop, &["copy"]).await;
+    let insert = event("Project", "0", json!({"insert": true})).replace("/test", "/other");
+    assert_ne!(shop.send_body(dated(&insert, shop.database.now() - Duration::from_secs(20))).await, "applied");
+    shop.restore(&backup).await;
+    assert_eq!(redo(&shop).await, [(0, Doubt::UnknownOrder)]);
+}

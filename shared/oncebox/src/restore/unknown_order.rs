@@ -30,6 +30,6 @@ pub(super) fn find<'a>(events: &[&'a Lost]) -> Vec<&'a Lost> {
 
 /// Without a row, nothing says whether the item had refused the event before, and any other write can change that.
 fn used_by(event @ Lost { answer, .. }: &Lost) -> &Footprint {
-    let can_be_refused = !answer.has_row && (answer.has_condition || answer.error.is_some());
-    if can_be_refused { Footprint::WHOLE_ITEM } else { event.footprint() }
+    let can_be_refused = answer.has_condition || answer.error.is_some() || event.footprint() == Footprint::INSERT;
+    if can_be_refused && !answer.has_row { Footprint::WHOLE_ITEM } else { event.footprint() }
 }
