@@ -437,3 +437,11 @@ async fn an_upsert_and_an_addition_are_named_if_the_queue_swaps_them() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_raw_puts_of_an_aggregate_are_named_once() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(0, "raw 1", 0), (0, "raw 2", 0), (0, "raw 3", -4)]).await;
+    shop.restore(&backup).await;
+    assert_eq!(redo(&shop).await, [(1, Doubt::OtherOrder)]);
+}

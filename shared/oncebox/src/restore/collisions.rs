@@ -31,15 +31,15 @@ pub(super) fn passed(events: &[&Lost]) -> BTreeSet<usize> {
 /// Returns the last event of each item whose receipt can be swapped with that of a rival. It leaves out the items of the events
 /// that are `listed` already, because a busy item would hide all others.
 pub(super) fn raced<'a>(events: &[&'a Lost], listed: impl Iterator<Item = &'a Lost>) -> Vec<&'a Lost> {
-    let mut named: BTreeSet<u32> = listed.flat_map(Lost::known_items).collect();
+    let mut named: BTreeSet<_> = listed.flat_map(Lost::targets).collect();
     let mut events = Vec::from_iter(events.iter().copied().filter(|event| event.answer.redone.is_some()));
     events.sort_by_key(|event| (event.answer.first_at, event.place));
     let mut raced = Vec::new();
     while let Some(event) = events.pop() {
         let rivals = events.iter().rev().take(MAX_COMPARED).take_while(|other| other.is_concurrent(event));
-        let mut open = event.answer.items.iter().filter(|write| write.item().is_none_or(|item| !named.contains(&item)));
+        let mut open = event.answer.items.iter().filter(|write| !named.contains(&event.target(**write)));
         if open.any(|write| rivals.clone().any(|rival| event.can_swap_unnoticed(*write, rival))) {
-            named.extend(event.known_items());
+            named.extend(event.targets());
             raced.push(event);
         }
     }
@@ -47,16 +47,22 @@ pub(super) fn raced<'a>(events: &[&'a Lost], listed: impl Iterator<Item = &'a Lo
 }
 
 impl Lost {
-    fn known_items(&self) -> impl Iterator<Item = u32> {
-        self.answer.items.iter().filter_map(|write| write.item())
+    /// Names the item of a write. A raw put does not show its key, so the event's aggregate stands for that.
+    fn target(&self, write: Written) -> (Written, Option<String>) {
+        (write.as_read(), write.item().is_none().then(|| self.entity()))
+    }
+
+    fn targets(&self) -> impl Iterator<Item = (Written, Option<String>)> {
+        self.answer.items.iter().map(|write| self.target(*write))
     }
 
     /// Returns whether the item of this write can depend on the order with the rival, while no read proves that order.
     fn can_swap_unnoticed(&self, own: Written, rival: &Self) -> bool {
         let is_same_item = |other: &&Written| match own.item().zip(other.item()) {
             Some((one, other)) => one == other,
-            // A raw put does not show its key.
-            None => own.of_any_item() == other.of_any_item() && self.answer.aggregate == rival.answer.aggregate,
+            // The consumers of one event always race, so each must have an item of its own.
+            None if self.answer.key == rival.answer.key => false,
+            None => own.of_any_item() == other.of_any_item() && self.entity() == rival.entity(),
         };
         let is_open = |other: &Written| self.sets_unchecked(own) || rival.sets_unchecked(*other);
         self.footprint().collides_with(rival.footprint())
