@@ -193,3 +193,20 @@ async fn an_insert_is_named_if_another_write_can_have_refused_it() {
     shop.restore(&backup).await;
     assert_eq!(redo(&shop).await, [(0, Doubt::UnknownOrder)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_old_upsert_is_named_only_if_the_backup_has_lacked_it() {
+    for is_lost in [false, true] {
+        let (mut shop, first) = shop_without_rows().await;
+        for id in ["1", "2"] {
+            let upsert = event("Project", id, json!({"item": "stock"}));
+            shop.send_body(dated(&upsert, shop.database.now() - Duration::from_hours(3))).await;
+        }
+        let second = shop.backup().await;
+        shop.send_body(body(3, "add 5")).await;
+        shop.restore(if is_lost { &first } else { &second }).await;
+        for _ in 0..2 {
+            assert_eq!(redo(&shop).await.len(), 2 * usize::from(is_lost));
+        }
+    }
+}

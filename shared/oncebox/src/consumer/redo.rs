@@ -226,10 +226,7 @@ impl RedoRequest<'_> {
     fn backup_may_lack(&self, task: &Task, occurred_at: Timestamp, verdict: &Verdict) -> bool {
         let Some((backup, end)) = self.processor.committer.restore_spans.latest() else { return false };
         // An older event can have waited in its queue at the time of the backup.
-        let may_have_waited = match verdict {
-            Verdict::Duplicate => lock(&task.notes.after_restore).may_be_redone,
-            _ => verdict.error().is_some(),
-        };
+        let may_have_waited = lock(&task.notes.after_restore).has_restore_mark || verdict.error().is_some();
         task.has_handler && occurred_at <= end && (backup < occurred_at || may_have_waited)
     }
 

@@ -51,7 +51,7 @@ pub(crate) struct AppliedIds {
     /// What is written beside `id`, so that such copies find the event.
     for_copies: Vec<Blob>,
     /// What is written beside `id` to show that the backup of a restore has lacked the event.
-    after_restore: Option<Blob>,
+    restore_mark: Option<Blob>,
     months: Months,
     pub(super) has_inbox_row: bool,
 }
@@ -69,7 +69,11 @@ pub(super) enum Room {
 pub(crate) struct MeasuredItems(#[debug(skip)] Mutex<HashMap<[u8; 16], Room>>);
 
 impl AppliedIds {
-    pub(crate) fn new(Writer { consumer, event, .. }: Writer<'_>, now: Timestamp, window: Duration) -> Self {
+    pub(crate) fn new(
+        Writer { consumer, event, restore_mark, .. }: Writer<'_>,
+        now: Timestamp,
+        window: Duration,
+    ) -> Self {
         let (key, occurred_at) = (event.key(), event.occurred_at().ok().flatten());
         let id = Blob::new(short_hash([&key, &event.aggregate_type, &event.aggregate_id]));
         let copy = match Blob::new(short_hash([&key, "", ""])) {
@@ -78,7 +82,8 @@ impl AppliedIds {
         };
         let months = Months::new(consumer, occurred_at.unwrap_or(now), now, window);
         let copies = copy.into_iter().chain(with_any_bus_id(event)).collect();
-        Self { id, copies, for_copies: Vec::new(), after_restore: None, months, has_inbox_row: true }
+        let restore_mark = restore_mark.map(|end| Blob::new(short_hash([&key, "#restore", &end.to_string()])));
+        Self { id, copies, for_copies: Vec::new(), restore_mark, months, has_inbox_row: true }
     }
 
     /// Also writes what the inbox would know: that the event was applied, after its decoder has lost the subject
@@ -91,21 +96,14 @@ impl AppliedIds {
         Self { has_inbox_row: false, ..self }
     }
 
-    /// Also writes that the event was applied after the restore whose span has this end.
-    pub(crate) fn after_restore(self, event: &Envelope, span_end: Timestamp) -> Self {
-        let id = short_hash([&event.key(), "#restore", &span_end.as_millisecond().to_string()]);
-        Self { after_restore: Some(Blob::new(id)), ..self }
-    }
-
-    /// Returns whether the item has the id of [`after_restore`](Self::after_restore).
-    pub(super) fn is_redone_in(&self, item: &Item) -> bool {
-        self.after_restore.as_ref().is_some_and(|own| self.sets(item).flatten().any(|id| id == own))
+    pub(super) fn has_restore_mark(&self, item: &Item) -> bool {
+        self.restore_mark.as_ref().is_some_and(|own| self.sets(item).flatten().any(|id| id == own))
     }
 
     /// Adds the id if there is room, and removes the sets that are too old.
     pub(super) fn write(&self, mut update: UpdateExpression, room: Room) -> UpdateExpression {
         if room != Room::Full {
-            let ids = [&self.id].into_iter().chain(&self.for_copies).chain(&self.after_restore).cloned().collect();
+            let ids = [&self.id].into_iter().chain(&self.for_copies).chain(&self.restore_mark).cloned().collect();
             update = update.add(&self.months.current, AttributeValue::Bs(ids));
             if self.has_inbox_row {
                 update = update.add(&counter(&self.months.current), number(1));

@@ -220,8 +220,8 @@ impl ConditionalEffect for ChangeOnce {
         self.change.item.checksum()
     }
 
-    fn may_be_redone_in(&self, item: &Item) -> bool {
-        self.ids.is_redone_in(item)
+    fn has_restore_mark(&self, item: &Item, _: Writer<'_>) -> bool {
+        self.ids.has_restore_mark(item)
     }
 
     fn has_condition(&self) -> bool {

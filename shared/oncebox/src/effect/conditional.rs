@@ -3,8 +3,12 @@ use std::fmt::Debug;
 use jiff::Timestamp;
 
 use super::OnConditionFailed;
+use crate::dynamodb::attributes::Attributes;
 use crate::dynamodb::{Checksum, ConditionalWrite, Footprint, Item};
 use crate::event::Envelope;
+
+/// Where an insert or an upsert keeps its [`restore_mark`](Writer::restore_mark).
+pub(super) const EVENT_RESTORE_SPAN: &str = "event_restore_span";
 
 /// The consumer that writes an item, and the event for which it does so.
 #[derive(Debug, Clone, Copy)]
@@ -12,6 +16,8 @@ pub(crate) struct Writer<'a> {
     pub(crate) consumer: &'a str,
     pub(crate) event: &'a Envelope,
     pub(crate) now: Timestamp,
+    /// The end of the latest span in epoch milliseconds, if only the item can show that the backup has lacked the event.
+    pub(crate) restore_mark: Option<i64>,
 }
 
 /// A single conditional write whose item remembers the event that wrote it.
@@ -31,9 +37,9 @@ pub(crate) trait ConditionalEffect: Debug + Send + Sync + 'static {
     /// Returns which attributes it writes, apart from the markers of its event.
     fn footprint(&self) -> Footprint;
 
-    /// Returns whether an item that has the event can have got it after the latest restore, and its order can matter.
-    fn may_be_redone_in(&self, _item: &Item) -> bool {
-        self.footprint().is_versioned()
+    /// Returns whether the item has the [`restore_mark`](Writer::restore_mark) that this write would leave.
+    fn has_restore_mark(&self, item: &Item, writer: Writer<'_>) -> bool {
+        writer.restore_mark.is_some() && item.number(EVENT_RESTORE_SPAN) == writer.restore_mark
     }
 
     /// Returns whether the handler has added a condition.
@@ -108,7 +114,7 @@ pub(crate) mod samples {
     }
 
     pub(crate) fn billing(event: &Envelope) -> Writer<'_> {
-        Writer { consumer: "billing", event, now: jiff::Timestamp::UNIX_EPOCH }
+        Writer { consumer: "billing", event, now: jiff::Timestamp::UNIX_EPOCH, restore_mark: None }
     }
 
     pub(crate) fn key() -> Item {

@@ -1,7 +1,7 @@
 use aws_sdk_dynamodb::types::Put;
 
-use super::conditional::{ConditionalEffect, Existing, Writer};
-use crate::dynamodb::attributes::{Attributes, string};
+use super::conditional::{ConditionalEffect, EVENT_RESTORE_SPAN, Existing, Writer};
+use crate::dynamodb::attributes::{Attributes, number, string};
 use crate::dynamodb::{Checksum, ConditionalWrite, Footprint, Item};
 use crate::format1::{self, BodyHash};
 
@@ -81,6 +81,9 @@ impl ConditionalEffect for Insert {
             .item(INSERTED_BY, string(writer.event.key()))
             .item(CONSUMER, string(writer.consumer))
             .item(CONTENT_HASH, string(writer.event.content_hash()));
+        if let Some(mark) = writer.restore_mark {
+            put = put.item(EVENT_RESTORE_SPAN, number(mark));
+        }
         // Every key attribute, so that a wrong name cannot make the condition true for an existing item.
         let mut absent = Vec::new();
         for (index, name) in self.key.iter().enumerate() {

@@ -99,5 +99,6 @@ pub use crate::deprecated::effect::*;
 /// Returns whether an attribute is a marker of oncebox that depends on the time of its write.
 #[cfg(feature = "consumer")]
 pub(crate) fn is_dated_marker(name: &str) -> bool {
-    name.starts_with(applied_ids::PREFIX) || name == versioned::EVENT_ADVANCED_AT
+    name.starts_with(applied_ids::PREFIX)
+        || [versioned::EVENT_ADVANCED_AT, conditional::EVENT_RESTORE_SPAN].contains(&name)
 }

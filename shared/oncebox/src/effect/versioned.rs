@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use aws_sdk_dynamodb::types::AttributeValue;
 use jiff::Timestamp;
 
-use super::conditional::{Existing, Writer};
+use super::conditional::{EVENT_RESTORE_SPAN, Existing, Writer};
 use super::item_update::ItemUpdate;
 use crate::dynamodb::attributes::{Attributes, UpdateExpression, number, string};
 use crate::dynamodb::{ConditionalWrite, Footprint, Item};
@@ -66,6 +66,8 @@ impl VersionedWrite {
         }
         if self.is_skip {
             update = update.set(&self.skipped_name(writer), number(self.version));
+        } else if let Some(mark) = writer.restore_mark {
+            update = update.set(EVENT_RESTORE_SPAN, number(mark));
         }
 
         let version = update.alias(version, None);

@@ -85,7 +85,7 @@ pub(crate) struct RedoNotes {
     /// How that run compares with the first commit.
     pub(crate) redone: Option<Redone>,
     /// Whether a dry run has found an item that can have got the event after the restore.
-    pub(crate) may_be_redone: bool,
+    pub(crate) has_restore_mark: bool,
     /// Why the event waits.
     pub(crate) obstacle: Option<Obstacle>,
     /// The event's receipt, if a deployment with the latest span has committed it.

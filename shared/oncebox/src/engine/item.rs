@@ -85,15 +85,7 @@ impl Committer {
     /// Adds to a change what its item needs to recognise the event.
     pub(crate) fn remember(&self, change: Change, delivery: &Delivery<'_>) -> ChangeOnce {
         let ids = AppliedIds::new(self.writer(delivery), delivery.now, self.inbox_window);
-        let event = delivery.event;
-        let ids = match self.restore_spans.latest() {
-            _ if self.writes_inbox_rows() => ids,
-            // The time of a later event shows that the backup has lacked it.
-            Some((backup, end)) if event.occurred_at().ok().flatten() <= Some(backup) => {
-                ids.without_inbox_row(event).after_restore(event, end)
-            }
-            _ => ids.without_inbox_row(event),
-        };
+        let ids = if self.writes_inbox_rows() { ids } else { ids.without_inbox_row(delivery.event) };
         change.remember(ids, &self.measured_items)
     }
 
@@ -107,8 +99,8 @@ impl Committer {
             Ok(existing) => existing,
             Err(error) => return Verdict::failed(&error),
         };
-        lock(&delivery.notes.after_restore).may_be_redone =
-            existing.as_ref().is_some_and(|item| effect.may_be_redone_in(item));
+        lock(&delivery.notes.after_restore).has_restore_mark =
+            existing.as_ref().is_some_and(|item| effect.has_restore_mark(item, self.writer(delivery)));
         match self.explain_existing(effect, existing.as_ref(), delivery, false) {
             Attempt::Done(verdict) => verdict,
             // Nothing speaks against the write.
@@ -141,7 +133,11 @@ impl Committer {
     }
 
     fn writer<'a>(&'a self, delivery: &'a Delivery<'_>) -> Writer<'a> {
-        Writer { consumer: &self.consumer, event: delivery.event, now: delivery.now }
+        // A row shows that the backup has lacked an event, and so does a later time.
+        let is_older = |(backup, _): &_| delivery.event.occurred_at().ok().flatten() <= Some(*backup);
+        let span = self.restore_spans.latest().filter(|_| !self.writes_row_of(delivery)).filter(is_older);
+        let restore_mark = span.map(|(_, end)| end.as_millisecond());
+        Writer { consumer: &self.consumer, event: delivery.event, now: delivery.now, restore_mark }
     }
 
     async fn write_item(
