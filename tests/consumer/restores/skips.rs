@@ -66,6 +66,7 @@ async fn a_skipped_event_waits_behind_the_lost_one_that_it_needs() {
         shop.send_body(body(&shop, kind)).await;
     }
     shop.restore(&backup).await;
+    assert_eq!(shop.find().await.forecast()[0].answer.error, None);
     let left = shop.find().await.run(&shop, |_| None).await.unwrap();
     assert_eq!(Vec::from_iter(left.iter().map(|event| event.behind.as_deref())), [Some("1"), None]);
     assert_eq!(shop.decide("1", lost()).await, []);

@@ -79,6 +79,7 @@ impl Restore {
     /// Returns the events in their order, each with the one that will hold it back.
     pub fn forecast(&mut self) -> &[Lost] {
         skips::remove_queued(&mut self.events);
+        skips::expect_success(&mut self.events);
         self.sort(&|_| None);
         self.events = Pass::new(std::mem::take(&mut self.events), Vec::new()).forecast();
         &self.events

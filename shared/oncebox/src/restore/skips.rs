@@ -12,6 +12,13 @@ pub(super) fn remove_queued(events: &mut Vec<Lost>) {
     events.retain(|event| !event.answer.is_skip_after_gap || causes.contains_key(&event.entity()));
 }
 
+/// Clears their errors in a forecast. Either an earlier redo closes the gap, or they are still in their queue.
+pub(super) fn expect_success(events: &mut [Lost]) {
+    for skip in events.iter_mut().filter(|event| event.answer.is_skip_after_gap) {
+        skip.answer.error = None;
+    }
+}
+
 /// Puts them behind the first other event of their aggregate.
 pub(super) fn put_behind(events: &mut [Lost]) {
     let causes = causes(events);
