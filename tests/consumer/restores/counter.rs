@@ -56,7 +56,8 @@ pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, 
     }
     let (effects, shared, own) = (Effects::new(), data().item("stock"), data().item(step.id()));
     let (name, amount) = (step["name"].as_str().unwrap(), step["amount"].as_i64().unwrap());
-    let seen = if ["add", "set", "debit", "draw", "list", "ship"].contains(&name) { 0 } else { stock(&reads).await? };
+    let seen =
+        if ["add", "set", "debit", "draw", "list", "log", "ship"].contains(&name) { 0 } else { stock(&reads).await? };
     Ok(match name {
         "add" => effects.apply(shared.add("n", amount)),
         "set" => effects.apply(shared.set("n", amount)),
@@ -93,6 +94,7 @@ pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, 
         "spend" => effects.apply(shared.set("n", seen - amount)),
         "put" => effects.apply(data().put(json!({"id": "stock", "n": seen + amount}))).emit(told(seen)),
         "raw" => effects.put_item("data", &json!({"id": "order", "n": amount}))?,
+        "log" => effects.apply(shared.set("logged", true)).apply(data().put(json!({"id": step.id()}))),
         "pick" => effects.apply(data().item(if seen > 10 { "3" } else { "other" }).set("n", 7)),
         "untag" => effects.apply(shared.remove("tags")),
         "close" => effects.apply(shared.delete()),

@@ -412,7 +412,7 @@ async fn an_item_is_named_once_if_writes_of_one_attribute_have_raced() {
 
 #[tokio::test(start_paused = true)]
 async fn writes_of_other_attributes_and_those_of_one_fifo_group_are_not_named() {
-    for steps in [[(0, "set 1", 0), (1, "tag", -9)], [(0, "set 1", 0), (0, "set 2", -9)]] {
+    for steps in [[(0, "set 1", 0), (1, "log", -9)], [(0, "set 1", 0), (0, "set 2", -9)]] {
         let (mut shop, backup) = shop().await;
         shop.is_fifo = true;
         race(&mut shop, &steps).await;

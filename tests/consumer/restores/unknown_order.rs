@@ -109,7 +109,7 @@ async fn upserts_are_named_only_beside_another_kind_of_write() {
         }
         shop.restore(&backup).await;
         for _ in 0..2 {
-            assert_eq!(redo(&shop).await.len(), 2 * steps.len(), "{steps:?}");
+            assert_eq!(redo(&shop).await.len(), steps.len(), "{steps:?}");
         }
     }
 }
@@ -177,7 +177,7 @@ async fn a_second_restore_does_not_name_the_old_events_of_the_first() {
     }
     shop.restore(&backup).await;
     for _ in 0..2 {
-        assert_eq!(redo(&shop).await.len(), 2);
+        assert_eq!(redo(&shop).await, [(1, Doubt::UnknownOrder)]);
     }
     let backup = shop.backup().await;
     shop.restore(&backup).await;
@@ -206,7 +206,20 @@ async fn an_old_upsert_is_named_only_if_the_backup_has_lacked_it() {
         shop.send_body(body(3, "add 5")).await;
         shop.restore(if is_lost { &first } else { &second }).await;
         for _ in 0..2 {
-            assert_eq!(redo(&shop).await.len(), 2 * usize::from(is_lost));
+            assert_eq!(redo(&shop).await.len(), usize::from(is_lost));
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_item_is_not_named_if_its_fifo_queue_has_had_the_insert_first() {
+    for is_fifo in [false, true] {
+        let (mut shop, backup) = shop_without_rows().await;
+        shop.is_fifo = is_fifo;
+        for (id, data) in [("1", json!({"insert": true})), ("2", json!({"item": "1"})), ("3", json!({"item": "1"}))] {
+            assert_eq!(shop.send_body(dated(&event("Project", id, data), shop.database.now())).await, "applied");
+        }
+        shop.restore(&backup).await;
+        assert_eq!(redo(&shop).await, Vec::from_iter((!is_fifo).then_some((3, Doubt::UnknownOrder))));
     }
 }

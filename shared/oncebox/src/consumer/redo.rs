@@ -114,8 +114,9 @@ pub struct Answer {
     /// What it has written or would write, as far as that is known.
     #[serde(default)]
     pub(crate) items: Vec<Written>,
-    /// The attributes of these writes.
-    pub(crate) footprint: Option<Footprint>,
+    /// The attributes of each of these writes, if they are known.
+    #[serde(default)]
+    pub(crate) footprints: Vec<Footprint>,
     /// What its handler has read to decide on these writes.
     #[serde(default)]
     pub(crate) reads: Vec<Written>,
@@ -364,7 +365,7 @@ impl Task {
                 .is_some_and(|receipt| receipt.data.is_some()),
             has_call: self.notes.lost_receipt().is_some_and(|receipt| receipt.call.is_some()),
             items: notes.committed.as_ref().map_or(&notes.items, |receipt| &receipt.items).clone(),
-            footprint: notes.committed.as_ref().map_or(&notes.footprint, |receipt| &receipt.footprint).clone(),
+            footprints: notes.committed.as_ref().map_or(&notes.footprints, |receipt| &receipt.footprints).clone(),
             reads: notes.reads.clone(),
             has_condition: notes.has_condition,
             began_at: self

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::fnv;
 
-/// With more names, a footprint stands for all attributes, so that its inbox row stays within one write unit.
+/// With more names, a footprint stands for all attributes, so that its inbox row stays small.
 const MAX_NAMES: usize = 24;
 
 /// It has a checksum of each name. If two names have the same, an event is listed without need.
@@ -44,11 +44,8 @@ impl Footprint {
         Self { whole: Some(kind), sets: BTreeSet::new(), adds: BTreeSet::new(), version: None }
     }
 
-    pub(crate) fn of_actions(actions: &[TransactWriteItem]) -> Self {
-        if actions.iter().any(|action| action.put.is_some() || action.delete.is_some()) {
-            return Self::WHOLE_ITEM.clone();
-        }
-        actions.iter().filter_map(|action| action.update.as_ref()).fold(Self::default(), Self::update)
+    pub(crate) fn of_write(action: &TransactWriteItem) -> Self {
+        action.update.as_ref().map_or_else(|| Self::WHOLE_ITEM.clone(), |update| Self::default().update(update))
     }
 
     pub(crate) fn set(mut self, name: &str) -> Self {

@@ -73,7 +73,7 @@ pub(crate) struct RedoNotes {
     pub(crate) comparison: Comparison,
     /// What the handler's last run would write.
     pub(crate) items: Vec<Written>,
-    pub(crate) footprint: Option<Footprint>,
+    pub(crate) footprints: Vec<Footprint>,
     /// What that run has read or would check. Each read counts as a write that does not commute.
     pub(crate) reads: Vec<Written>,
     /// The writes of the items that it has read and does not delete, and that every addition changes.

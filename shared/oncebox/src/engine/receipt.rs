@@ -36,8 +36,7 @@ impl Committer {
         let others = seen.sightings.iter().filter(|one| !seen.queried.contains(&one.table));
         let notes = &mut *lock(&delivery.notes.after_restore);
         notes.reads = queries.chain(others.map(|one| Written::new(&one.table, one.id.as_ref(), false))).collect();
-        (notes.items, notes.updates) = (Vec::new(), Vec::new());
-        notes.footprint = Some(Footprint::of_actions(actions));
+        (notes.items, notes.footprints, notes.updates) = Default::default();
         notes.has_condition = actions
             .iter()
             .filter_map(|action| action.update.as_ref())
@@ -51,6 +50,7 @@ impl Committer {
                 continue;
             }
             notes.items.push(write);
+            notes.footprints.push(Footprint::of_write(action));
             let shows_additions =
                 seen.of(address).next().is_some_and(|read| !read.item.as_deref().is_some_and(has_set));
             notes
@@ -65,7 +65,7 @@ impl Committer {
             let (table, key) = effect.address();
             let (item, notes) = (ItemId::new(table, &key), &mut *lock(&delivery.notes.after_restore));
             notes.items = vec![Written::new(table, Some(&item), effect.kind() != WriteKind::Assignment)];
-            (notes.footprint, notes.has_condition) = (Some(effect.footprint()), effect.has_condition());
+            (notes.footprints, notes.has_condition) = (vec![effect.footprint()], effect.has_condition());
             if effect.kind() == WriteKind::DecidedByItem {
                 notes.reads.push(Written::new(table, Some(&item), false));
             }
@@ -100,7 +100,7 @@ impl Committer {
         };
         if !receipt.no_writes && self.is_restored() {
             let notes = lock(&notes.after_restore);
-            (receipt.items, receipt.footprint) = (notes.items.clone(), notes.footprint.clone());
+            (receipt.items, receipt.footprints) = (notes.items.clone(), notes.footprints.clone());
         }
         if let Some(loss) = delivery.loss() {
             delivery.continue_receipt(&mut receipt, loss)?;

@@ -227,8 +227,13 @@ impl Committer {
         // Only an uncertain commit that the tables have can be ahead of earlier events without the operator's knowledge.
         notes.redone = (loss.is_certain || !can_pass).then(|| Redone { settled: true, ..Redone::default() });
         let now = loss.first_now.as_nanosecond().try_into().ok();
-        let mut receipt =
-            loss.receipt.clone().map(|receipt| Receipt { now, redone: notes.redone.clone(), items, ..receipt });
+        let mut receipt = loss.receipt.clone().map(|receipt| Receipt {
+            now,
+            redone: notes.redone.clone(),
+            items,
+            footprints: Vec::new(),
+            ..receipt
+        });
         if let Some(receipt) = receipt.as_mut().filter(|_| loss.is_certain && delivery.decided().is_done) {
             // The backup has lacked the writes, so the operator has made them at some time since the span's end.
             let end = Timestamp::from_millisecond(loss.commit.until).unwrap_or_default();

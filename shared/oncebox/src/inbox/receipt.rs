@@ -54,9 +54,9 @@ pub(crate) struct Receipt {
     /// The items that it wrote, if the deployment had a span.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) items: Vec<Written>,
-    /// The attributes that it wrote in these items.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) footprint: Option<Footprint>,
+    /// The attributes that it wrote in each of these items, if they are known.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) footprints: Vec<Footprint>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) call: Option<CallReceipt>,
     /// The commits of the event that restores have lost. A backup of a replaced table can still have one.

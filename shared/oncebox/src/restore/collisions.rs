@@ -13,11 +13,10 @@ pub(super) fn passed(events: &[&Lost]) -> BTreeSet<usize> {
     let mut items = BTreeMap::<Written, BTreeMap<&Footprint, usize>>::new();
     let mut passed = BTreeSet::new();
     for event in events {
-        let Some(own) = &event.answer.footprint else { continue };
-        let has_passed = |(other, place): (&&Footprint, &usize)| {
-            *place > event.place && (own.is_versioned() || other.is_versioned()) && own.collides_with(other)
-        };
-        for write in &event.answer.items {
+        for (write, own) in event.answer.items.iter().zip(&event.answer.footprints) {
+            let has_passed = |(other, place): (&&Footprint, &usize)| {
+                *place > event.place && (own.is_versioned() || other.is_versioned()) && own.collides_with(other)
+            };
             let places = items.entry(write.as_read()).or_default();
             if places.iter().any(has_passed) {
                 passed.insert(event.place);
@@ -37,8 +36,8 @@ pub(super) fn raced<'a>(events: &[&'a Lost], listed: impl Iterator<Item = &'a Lo
     let mut raced = Vec::new();
     while let Some(event) = events.pop() {
         let rivals = events.iter().rev().take(MAX_COMPARED).take_while(|other| other.is_concurrent(event));
-        let mut open = event.answer.items.iter().filter(|write| !named.contains(&event.target(**write)));
-        if open.any(|write| rivals.clone().any(|rival| event.can_swap_unnoticed(*write, rival))) {
+        let mut open = event.writes().filter(|(write, _)| !named.contains(&event.target(*write)));
+        if open.any(|write| rivals.clone().any(|rival| event.can_swap_unnoticed(write, rival))) {
             named.extend(event.targets());
             raced.push(event);
         }
@@ -57,21 +56,22 @@ impl Lost {
     }
 
     /// Returns whether the item of this write can depend on the order with the rival, while no read proves that order.
-    fn can_swap_unnoticed(&self, own: Written, rival: &Self) -> bool {
-        let is_same_item = |other: &&Written| match own.item().zip(other.item()) {
+    fn can_swap_unnoticed(&self, (own, attributes): (Written, &Footprint), rival: &Self) -> bool {
+        let is_same_item = |(other, _): &(Written, _)| match own.item().zip(other.item()) {
             Some((one, other)) => one == other,
             // The consumers of one event always race, so each must have an item of its own.
             None if self.answer.key == rival.answer.key => false,
             None => own.of_any_item() == other.of_any_item() && self.entity() == rival.entity(),
         };
-        let is_open = |other: &Written| self.sets_unchecked(own) || rival.sets_unchecked(*other);
-        self.footprint().collides_with(rival.footprint())
-            && rival.answer.items.iter().filter(is_same_item).any(is_open)
-            && !self.shares_queue(rival)
+        let is_open = |(other, of_rival)| {
+            attributes.collides_with(of_rival)
+                && (self.sets_unchecked(own, attributes) || rival.sets_unchecked(other, of_rival))
+        };
+        rival.writes().filter(is_same_item).any(is_open) && !self.shares_queue(rival)
     }
 
     /// Such a write can leave an item as it was, so even a rival that finds the same item proves nothing about their order.
-    fn sets_unchecked(&self, write: Written) -> bool {
-        (!write.commutes() || self.footprint().is_versioned()) && !self.is_checked(write)
+    fn sets_unchecked(&self, write: Written, attributes: &Footprint) -> bool {
+        (!write.commutes() || attributes.is_versioned()) && !self.is_checked(write)
     }
 }

@@ -93,7 +93,7 @@ impl Restore {
                 last_writers.extend((!event.is_checked(*write)).then_some((*write, event)));
             }
         }
-        let unknown = unknown_order::find(&Vec::from_iter(self.committed.iter().chain(&self.without_row)));
+        let unknown = unknown_order::find(self.committed.iter().chain(&self.without_row));
         doubts.extend(unknown.into_iter().map(|event| (event, Doubt::UnknownOrder)));
         let raced = collisions::raced(&events, doubts.iter().map(|(event, _)| *event));
         doubts.extend(raced.into_iter().map(|event| (event, Doubt::OtherOrder)));

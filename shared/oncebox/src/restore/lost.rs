@@ -1,5 +1,7 @@
 //! One lost event, and its size in a request to its consumer.
 
+use std::iter::repeat;
+
 use crate::consumer::redo::{Answer, Message, Redo};
 use crate::dynamodb::Footprint;
 use crate::engine::{Comparison, Wait};
@@ -132,8 +134,9 @@ impl Lost {
         self.answer.redone.as_ref().is_some_and(|redone| redone.settled)
     }
 
-    pub(super) fn footprint(&self) -> &Footprint {
-        self.answer.footprint.as_ref().unwrap_or(Footprint::WHOLE_ITEM)
+    /// Returns its writes with their attributes.
+    pub(super) fn writes(&self) -> impl Iterator<Item = (Written, &Footprint)> {
+        self.answer.items.iter().copied().zip(self.answer.footprints.iter().chain(repeat(Footprint::WHOLE_ITEM)))
     }
 
     pub(super) fn reads_from(&self, writer: &Self) -> bool {

@@ -245,11 +245,11 @@ impl Pass {
     }
 
     /// Keeps an event that is done. Those that it has passed are next, because they may have lacked its writes.
-    fn finish(&mut self, mut event: Lost, Answer { items, footprint, redone, .. }: Answer) {
+    fn finish(&mut self, mut event: Lost, Answer { items, footprints, redone, .. }: Answer) {
         // Otherwise, the backup has had its writes.
         let is_written_now = redone.is_some() || !event.answer.has_row;
         event.turn = is_written_now.then_some(self.done.len());
-        event.answer = Answer { error: None, wait: None, items, footprint, redone, ..event.answer };
+        event.answer = Answer { error: None, wait: None, items, footprints, redone, ..event.answer };
         let later = self.waiting.take_released(&event);
         for again in later.into_iter().chain(self.waiting.take_passed(&event)) {
             let position = self.open.iter().take_while(|other| other.place < again.place).count();

@@ -9,27 +9,46 @@ use super::Lost;
 use crate::dynamodb::Footprint;
 use crate::inbox::Written;
 
-pub(super) fn find<'a>(events: &[&'a Lost]) -> Vec<&'a Lost> {
-    // How many writes of each kind each item has.
-    let mut items = BTreeMap::<Written, BTreeMap<&Footprint, usize>>::new();
+/// An event, and the attributes that it writes in one item.
+type Write<'a> = (&'a Lost, &'a Footprint);
+
+/// Returns the last such event of each item.
+pub(super) fn find<'a>(events: impl Iterator<Item = &'a Lost>) -> Vec<&'a Lost> {
+    let mut items = BTreeMap::<Written, Vec<Write<'_>>>::new();
     for event in events {
-        for write in &event.answer.items {
-            *items.entry(write.as_read()).or_default().entry(used_by(event)).or_default() += 1;
+        for (write, attributes) in event.writes() {
+            items.entry(write.as_read()).or_default().push((event, attributes));
         }
     }
-    let order_matters = |event: &&Lost| {
-        let own = used_by(event);
-        let keys = event.answer.items.iter().flat_map(|write| [write.as_read(), write.of_any_item()]);
-        keys.filter_map(|key| items.get_key_value(&key)).any(|(key, writes)| {
-            let is_of_another = |kind: &Footprint, count: usize| kind != own || count > 1 || key.item().is_none();
-            writes.iter().any(|(kind, count)| is_of_another(kind, *count) && own.collides_with(kind))
-        })
+    // Otherwise, the item has refused them all, and is as in the backup.
+    items.retain(|_, writes| writes.iter().any(|(event, _)| event.answer.error.is_none()));
+    items.iter().filter_map(|(item, writes)| last_guess(writes, items.contains_key(&item.of_any_item()))).collect()
+}
+
+/// `may_be_replaced` says that the item's table has had a put whose key is unknown.
+fn last_guess<'a>(writes: &[Write<'a>], may_be_replaced: bool) -> Option<&'a Lost> {
+    let mut kinds = BTreeMap::<&Footprint, Vec<&Lost>>::new();
+    for write @ (event, attributes) in writes {
+        let kind = if can_be_refused(*write, writes) { Footprint::WHOLE_ITEM } else { attributes };
+        kinds.entry(kind).or_default().push(event);
+    }
+    let order_matters = |own: &Footprint| {
+        may_be_replaced
+            || kinds.iter().any(|(other, events)| (*other != own || events.len() > 1) && own.collides_with(other))
     };
-    events.iter().copied().filter(|event| !event.answer.has_row && !event.is_settled()).filter(order_matters).collect()
+    let is_guess = |event: &Lost| !event.answer.has_row && !event.is_settled();
+    let guesses =
+        kinds.iter().filter(|(kind, events)| events.iter().any(|event| is_guess(event)) && order_matters(kind));
+    guesses
+        .flat_map(|(_, events)| events)
+        .copied()
+        .filter(|event| is_guess(event))
+        .max_by_key(|event| (event.answer.first_at, &event.answer.key))
 }
 
 /// Without a row, nothing says whether the item had refused the event before, and any other write can change that.
-fn used_by(event @ Lost { answer, .. }: &Lost) -> &Footprint {
-    let can_be_refused = answer.has_condition || answer.error.is_some() || event.footprint() == Footprint::INSERT;
-    if can_be_refused && !answer.has_row { Footprint::WHOLE_ITEM } else { event.footprint() }
+fn can_be_refused((event @ Lost { answer, .. }, attributes): Write<'_>, all: &[Write<'_>]) -> bool {
+    let follows = |(other, _): &Write<'_>| other.shares_queue(event) && other.answer.first_at >= answer.first_at;
+    let is_raced_insert = || attributes == Footprint::INSERT && !all.iter().all(follows);
+    !answer.has_row && (answer.has_condition || answer.error.is_some() || is_raced_insert())
 }
