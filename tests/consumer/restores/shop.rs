@@ -139,9 +139,10 @@ pub(super) async fn change(order: Order) -> Result<Change, HandlerError> {
 
 async fn project(order: Order) -> Result<Either<Insert, Upsert>, HandlerError> {
     let key = item([("id", text(order["item"].as_str().unwrap_or(order.id())))]);
+    let name = order["attribute"].as_str().unwrap_or("n");
     Ok(match order["insert"].as_bool() {
         Some(true) => Either::Left(Insert::once("data", ["id"], item([("id", text(order.id())), ("n", number(1))]))),
-        _ => Either::Right(Upsert::if_newer("data", key, order.sequence().unwrap_or(1)).set("n", number(1))),
+        _ => Either::Right(Upsert::if_newer("data", key, order.sequence().unwrap_or(1)).set(name, number(1))),
     })
 }
 

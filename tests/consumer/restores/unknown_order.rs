@@ -223,3 +223,20 @@ async fn an_item_is_not_named_if_its_fifo_queue_has_had_the_insert_first() {
         assert_eq!(redo(&shop).await, Vec::from_iter((!is_fifo).then_some((3, Doubt::UnknownOrder))));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stale_upsert_is_named_if_the_newer_one_lacks_its_attribute() {
+    for (has_rows, attribute) in [(false, "n"), (false, "other"), (true, "n"), (true, "other")] {
+        let (mut shop, backup) = if has_rows { shop().await } else { shop_without_rows().await };
+        for (id, attribute) in [("1", "n"), ("2", attribute)] {
+            let upsert = event("Project", id, json!({"item": "stock", "attribute": attribute}));
+            shop.send_body(dated(&upsert, shop.database.now())).await;
+        }
+        shop.restore(&backup).await;
+        assert_eq!(shop.deliver(&shop.kept[1], 1).await, "applied");
+        wait(Duration::from_secs(1)).await;
+        for _ in 0..2 {
+            assert_eq!(redo(&shop).await.is_empty(), shop.n("stock") == 1, "{has_rows} {attribute}");
+        }
+    }
+}

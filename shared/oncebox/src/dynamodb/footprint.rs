@@ -24,6 +24,9 @@ pub(crate) struct Footprint {
     /// The version of an upsert.
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<u32>,
+    /// Whether the upsert waits for the previous version.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    in_sequence: bool,
 }
 
 /// A write of all attributes.
@@ -41,7 +44,7 @@ impl Footprint {
     pub(crate) const INSERT: &Self = &Self::whole(Whole::Insert);
 
     const fn whole(kind: Whole) -> Self {
-        Self { whole: Some(kind), sets: BTreeSet::new(), adds: BTreeSet::new(), version: None }
+        Self { whole: Some(kind), sets: BTreeSet::new(), adds: BTreeSet::new(), version: None, in_sequence: false }
     }
 
     pub(crate) fn of_write(action: &TransactWriteItem) -> Self {
@@ -58,18 +61,26 @@ impl Footprint {
         self.bounded()
     }
 
-    /// Makes it the footprint of an upsert whose version has this name. Call it last.
+    /// Makes it the footprint of an upsert whose version has this name. Add its attributes first.
     pub(crate) fn versioned_by(self, name: &str) -> Self {
         Self { version: Some(checksum(name)), ..self.set(name) }
+    }
+
+    pub(crate) fn in_sequence(self) -> Self {
+        Self { in_sequence: true, ..self }
     }
 
     pub(crate) fn is_versioned(&self) -> bool {
         self.version.is_some()
     }
 
-    /// Returns whether an item can depend on the order of the two. A common version keeps upserts in order.
+    /// Returns whether an item can depend on the order of the two.
     pub(crate) fn collides_with(&self, other: &Self) -> bool {
-        (self.overwrites(other) || other.overwrites(self)) && !(self.is_versioned() && self.version == other.version)
+        if self.is_versioned() && self.version == other.version {
+            // A late upsert is stale, so its item lacks the attributes that the newer one does not set.
+            return self != other && !(self.in_sequence && other.in_sequence);
+        }
+        self.overwrites(other) || other.overwrites(self)
     }
 
     fn overwrites(&self, other: &Self) -> bool {
@@ -130,7 +141,9 @@ mod tests {
             (add, add, false),
             (&sets("a", MAX_NAMES), &sets("b", MAX_NAMES), false),
             (&sets("a", 100), add, true),
-            (&sets("a", 100).versioned_by("version"), upsert, false),
+            (upsert, upsert, false),
+            (upsert, &sets("b", 1).versioned_by("version"), true),
+            (&upsert.clone().in_sequence(), &sets("b", 100).versioned_by("version").in_sequence(), false),
             (upsert, add, true),
             (upsert, &sets("a", 1).versioned_by("shipping"), true),
             (Footprint::INSERT, set, false),

@@ -179,7 +179,7 @@ impl ConditionalEffect for UpsertNext {
     }
 
     fn footprint(&self) -> Footprint {
-        self.0.footprint()
+        self.0.footprint().in_sequence()
     }
 
     fn address(&self) -> (&str, Item) {

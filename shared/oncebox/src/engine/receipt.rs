@@ -28,7 +28,8 @@ impl Committer {
         seen: &Seen,
         delivery: &Delivery<'_>,
     ) {
-        if !self.is_restored() {
+        // A stale upsert keeps its item, because the newer one may lack some of its attributes.
+        if !self.is_restored() || delivery.is_superseded_redo() {
             return;
         }
         // A query counts as a read of its whole table, because a new item can change its result.
@@ -98,7 +99,7 @@ impl Committer {
             call: notes.call.get().map(|call| CallReceipt::clone(call)),
             ..Receipt::default()
         };
-        if !receipt.no_writes && self.is_restored() {
+        if self.is_restored() && (!receipt.no_writes || delivery.is_superseded_redo()) {
             let notes = lock(&notes.after_restore);
             (receipt.items, receipt.footprints) = (notes.items.clone(), notes.footprints.clone());
         }

@@ -43,6 +43,11 @@ impl Delivery<'_> {
         self.decision.unwrap_or(&Decision { is_done: false, is_lost: false, accepts: false, response: None })
     }
 
+    /// Returns whether this is the redo of an upsert whose item has a newer version.
+    pub(super) fn is_superseded_redo(&self) -> bool {
+        self.loss().is_some() && self.notes.is_superseded.load(Ordering::Relaxed)
+    }
+
     /// Notes that the delivery ends at this obstacle, and returns its verdict.
     pub(crate) fn stop_at(&self, obstacle: Obstacle) -> Verdict {
         lock(&self.notes.after_restore).obstacle = Some(obstacle);
@@ -61,7 +66,7 @@ impl Delivery<'_> {
         }
         let (notes, mut redone) = (&mut *lock(&self.notes.after_restore), Redone::default());
         if let Some(old) = loss.receipt.as_ref().filter(|old| old.wrote.is_some()) {
-            if old.wrote != receipt.wrote && !self.notes.is_superseded.load(Ordering::Relaxed) {
+            if old.wrote != receipt.wrote && !self.is_superseded_redo() {
                 redone.difference = Some(Difference::Writes);
             } else if old.data != receipt.data && !self.decided().accepts {
                 redone.difference = Some(Difference::Data);
@@ -99,10 +104,9 @@ impl Delivery<'_> {
         }
         // If the row does not say that the event has had writes, only its first order shows that it needs none.
         let may_be_empty = old.is_none_or(|old| old.empty_redo) && self.decision.is_some();
-        let is_superseded = self.notes.is_superseded.load(Ordering::Relaxed);
         let other_result = match old {
             _ if self.decided().accepts => None,
-            _ if receipt.no_writes && !may_be_empty && !is_superseded => Some(Obstacle::OtherResult),
+            _ if receipt.no_writes && !may_be_empty && !self.is_superseded_redo() => Some(Obstacle::OtherResult),
             Some(old) => difference(old, receipt, &notes.comparison),
             None => receipt.sent.is_some().then_some(Obstacle::NoReceipt),
         };
