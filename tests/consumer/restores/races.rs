@@ -445,3 +445,15 @@ async fn the_raw_puts_of_an_aggregate_are_named_once() {
     shop.restore(&backup).await;
     assert_eq!(redo(&shop).await, [(1, Doubt::OtherOrder)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stale_upsert_overtakes_nothing() {
+    let (mut shop, backup) = shop().await;
+    let upsert = |id| event("Project", id, json!({"item": "stock"}));
+    shop.send_body(body(0, "set 5").replace(r#""subject":"0""#, r#""subject":"Project""#)).await;
+    shop.send_body(upsert("1")).await;
+    shop.send_body(upsert("2").replace(r#""subject":"Project""#, r#""subject":"other""#)).await;
+    shop.restore(&backup).await;
+    assert_eq!([shop.deliver(&shop.kept[2], 1).await, shop.deliver(&shop.kept[1], 1).await], ["applied", "stale"]);
+    assert_eq!(redo(&shop).await, [(0, Doubt::OtherOrder)]);
+}

@@ -217,7 +217,10 @@ impl RedoRequest<'_> {
         committed.retain(|answer| {
             answer.is_committed
                 && (!answer.items.is_empty()
-                    || answer.redone.as_ref().is_some_and(|redone| redone.difference.is_some()))
+                    || answer
+                        .redone
+                        .as_ref()
+                        .is_some_and(|redone| redone.difference.is_some() || redone.stale.is_some()))
         });
         Ok(lost.into_iter().chain(committed).collect())
     }

@@ -55,8 +55,6 @@ pub(crate) struct ReceiptNotes {
     /// Set if the delivery is a redo.
     pub(super) loss: OnceLock<Box<Loss>>,
     pub(crate) call: OnceLock<Box<CallReceipt>>,
-    /// Whether the item of an upsert has a newer version, which makes the write needless in any order.
-    pub(super) is_superseded: AtomicBool,
     /// Whether DynamoDB or a provider has failed, which no other event can change.
     pub(crate) has_met_outage: AtomicBool,
     /// Stays empty in a deployment without a span.
@@ -74,6 +72,8 @@ pub(crate) struct RedoNotes {
     /// What the handler's last run would write.
     pub(crate) items: Vec<Written>,
     pub(crate) footprints: Vec<Footprint>,
+    /// The write of an upsert whose item has a newer version.
+    pub(crate) stale: Option<(Written, Footprint)>,
     /// What that run has read or would check. Each read counts as a write that does not commute.
     pub(crate) reads: Vec<Written>,
     /// The writes of the items that it has read and does not delete, and that every addition changes.

@@ -7,7 +7,6 @@
 //! * The marker is there if the event was applied without a row.
 
 use std::fmt::Display;
-use std::sync::atomic::Ordering;
 
 use aws_sdk_dynamodb::types::{ReturnValuesOnConditionCheckFailure, TransactWriteItem};
 
@@ -40,7 +39,7 @@ impl Committer {
         match self.write_item(effect, outgoing, delivery).await {
             // Otherwise, an item that has lost its version would take a copy of this event, but not one of the newer event.
             Attempt::Done(Verdict::Stale) if self.writes_row_of(delivery) => {
-                delivery.notes.is_superseded.store(true, Ordering::Relaxed);
+                delivery.notes.note_stale();
                 stale(self.commit(Effects::new(), delivery, None).await)
             }
             attempt => attempt,

@@ -28,8 +28,7 @@ impl Committer {
         seen: &Seen,
         delivery: &Delivery<'_>,
     ) {
-        // A stale upsert keeps its item, because the newer one may lack some of its attributes.
-        if !self.is_restored() || delivery.is_superseded_redo() {
+        if !self.is_restored() {
             return;
         }
         // A query counts as a read of its whole table, because a new item can change its result.
@@ -99,7 +98,7 @@ impl Committer {
             call: notes.call.get().map(|call| CallReceipt::clone(call)),
             ..Receipt::default()
         };
-        if self.is_restored() && (!receipt.no_writes || delivery.is_superseded_redo()) {
+        if !receipt.no_writes && self.is_restored() {
             let notes = lock(&notes.after_restore);
             (receipt.items, receipt.footprints) = (notes.items.clone(), notes.footprints.clone());
         }

@@ -4,8 +4,6 @@
 //! differences: its commit replaces the row, it emits nothing and changes no timer, and the handler's result must fit the
 //! receipt. Otherwise the event [waits](Wait) until an operator has made a [`Decision`]. `call/redo.rs` has the part of calls.
 
-use std::sync::atomic::Ordering;
-
 use jiff::Timestamp;
 
 use super::delivery::{ReceiptNotes, RedoNotes};
@@ -21,6 +19,12 @@ const MAX_EARLIER: usize = 3;
 const DELIVERIES_OUT_OF_ORDER: u32 = 8;
 
 impl ReceiptNotes {
+    /// Notes that a newer event has replaced the write of the handler's last run.
+    pub(super) fn note_stale(&self) {
+        let notes = &mut *lock(&self.after_restore);
+        notes.stale = notes.items.pop().zip(notes.footprints.pop());
+    }
+
     /// Returns when the event's first transaction was built, and when its latest one.
     pub(crate) fn commit_times(&self) -> Option<[Timestamp; 2]> {
         let notes = lock(&self.after_restore);
@@ -43,11 +47,6 @@ impl Delivery<'_> {
         self.decision.unwrap_or(&Decision { is_done: false, is_lost: false, accepts: false, response: None })
     }
 
-    /// Returns whether this is the redo of an upsert whose item has a newer version.
-    pub(super) fn is_superseded_redo(&self) -> bool {
-        self.loss().is_some() && self.notes.is_superseded.load(Ordering::Relaxed)
-    }
-
     /// Notes that the delivery ends at this obstacle, and returns its verdict.
     pub(crate) fn stop_at(&self, obstacle: Obstacle) -> Verdict {
         lock(&self.notes.after_restore).obstacle = Some(obstacle);
@@ -66,7 +65,7 @@ impl Delivery<'_> {
         }
         let (notes, mut redone) = (&mut *lock(&self.notes.after_restore), Redone::default());
         if let Some(old) = loss.receipt.as_ref().filter(|old| old.wrote.is_some()) {
-            if old.wrote != receipt.wrote && !self.is_superseded_redo() {
+            if old.wrote != receipt.wrote && notes.stale.is_none() {
                 redone.difference = Some(Difference::Writes);
             } else if old.data != receipt.data && !self.decided().accepts {
                 redone.difference = Some(Difference::Data);
@@ -82,6 +81,7 @@ impl Delivery<'_> {
                 (receipt.data, receipt.unordered) = (old.data.clone(), old.unordered);
             }
         }
+        redone.stale.clone_from(&notes.stale);
         (notes.redone, receipt.redone) = (Some(redone.clone()), Some(redone));
         // The event has had writes, and can need them again after a restore to an earlier time.
         (receipt.no_writes, receipt.empty_redo) = (false, receipt.no_writes);
@@ -106,7 +106,7 @@ impl Delivery<'_> {
         let may_be_empty = old.is_none_or(|old| old.empty_redo) && self.decision.is_some();
         let other_result = match old {
             _ if self.decided().accepts => None,
-            _ if receipt.no_writes && !may_be_empty && !self.is_superseded_redo() => Some(Obstacle::OtherResult),
+            _ if receipt.no_writes && !may_be_empty && notes.stale.is_none() => Some(Obstacle::OtherResult),
             Some(old) => difference(old, receipt, &notes.comparison),
             None => receipt.sent.is_some().then_some(Obstacle::NoReceipt),
         };

@@ -13,7 +13,7 @@ pub(super) fn passed(events: &[&Lost]) -> BTreeSet<usize> {
     let mut items = BTreeMap::<Written, BTreeMap<&Footprint, usize>>::new();
     let mut passed = BTreeSet::new();
     for event in events {
-        for (write, own) in event.answer.items.iter().zip(&event.answer.footprints) {
+        for (write, own) in event.writes() {
             let has_passed = |(other, place): (&&Footprint, &usize)| {
                 *place > event.place && (own.is_versioned() || other.is_versioned()) && own.collides_with(other)
             };
@@ -52,7 +52,7 @@ impl Lost {
     }
 
     fn targets(&self) -> impl Iterator<Item = (Written, Option<String>)> {
-        self.answer.items.iter().map(|write| self.target(*write))
+        self.writes().map(|(write, _)| self.target(write))
     }
 
     /// Returns whether the item of this write can depend on the order with the rival, while no read proves that order.

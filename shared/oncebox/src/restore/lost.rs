@@ -134,9 +134,11 @@ impl Lost {
         self.answer.redone.as_ref().is_some_and(|redone| redone.settled)
     }
 
-    /// Returns its writes with their attributes.
+    /// Returns its writes with their attributes, including one that has come too late.
     pub(super) fn writes(&self) -> impl Iterator<Item = (Written, &Footprint)> {
-        self.answer.items.iter().copied().zip(self.answer.footprints.iter().chain(repeat(Footprint::WHOLE_ITEM)))
+        let Answer { items, footprints, redone, .. } = &self.answer;
+        let stale = redone.iter().flat_map(|redone| &redone.stale).map(|(write, attributes)| (*write, attributes));
+        items.iter().copied().zip(footprints.iter().chain(repeat(Footprint::WHOLE_ITEM))).chain(stale)
     }
 
     pub(super) fn reads_from(&self, writer: &Self) -> bool {
