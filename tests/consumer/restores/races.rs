@@ -457,3 +457,19 @@ async fn a_stale_upsert_overtakes_nothing() {
     assert_eq!([shop.deliver(&shop.kept[2], 1).await, shop.deliver(&shop.kept[1], 1).await], ["applied", "stale"]);
     assert_eq!(redo(&shop).await, [(0, Doubt::OtherOrder)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_upsert_is_named_if_an_inexact_backup_has_only_the_addition_after_it() {
+    for (attribute, named) in [("n", 1), ("other", 0)] {
+        let (mut shop, _) = shop().await;
+        let backup = shop.backup_now();
+        shop.send_body(event("Project", "1", json!({"item": "stock", "attribute": attribute}))).await;
+        shop.send_body(body(2, "add 5")).await;
+        shop.restore(&backup).await;
+        shop.uncertainty = Duration::from_mins(1);
+        shop.set("stock", 6);
+        shop.decide("2", Decision { is_done: true, ..Decision::default() }).await;
+        assert_eq!(shop.decide("1", lost()).await, []);
+        assert_eq!(redo(&shop).await.len(), named);
+    }
+}

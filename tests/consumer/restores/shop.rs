@@ -29,6 +29,7 @@ pub(super) struct Shop {
     pub(super) provider: FakeProvider,
     pub(super) inbox: InboxTable,
     pub(super) spans: Vec<(Timestamp, Timestamp)>,
+    pub(super) uncertainty: Duration,
     pub(super) is_fifo: bool,
     pub(super) configure: fn(Builder) -> Builder,
     /// The messages that an outbox would have kept.
@@ -174,6 +175,7 @@ impl Shop {
             provider: FakeProvider::default(),
             inbox: InboxTable::new("inbox"),
             spans: Vec::new(),
+            uncertainty: Duration::ZERO,
             is_fifo: false,
             configure: |builder| builder,
             kept: Vec::new(),
@@ -202,7 +204,10 @@ impl Shop {
             .on_type("CreditOnce", credit_once)
             .on_type("Change", change)
             .on_type("Project", project);
-        let builder = self.spans.iter().fold(builder, |builder, (from, until)| builder.restore_span(*from, *until));
+        let builder = self
+            .spans
+            .iter()
+            .fold(builder, |builder, (from, until)| builder.inexact_restore_span(*from, self.uncertainty, *until));
         (self.configure)(builder)
     }
 

@@ -256,8 +256,9 @@ impl RedoRequest<'_> {
             };
             let task = new_task()?;
             if decision.is_done {
-                let items = self.find_writes(&new_task()?).await;
-                lock(&task.notes.after_restore).items = items;
+                let writes = self.find_writes(&new_task()?).await;
+                let notes = &mut *lock(&task.notes.after_restore);
+                (notes.items, notes.footprints) = writes;
             }
             lock(&task.notes.after_restore).passed_by.clone_from(passed_by);
             lock(&task.notes.after_restore).swapped_with.clone_from(swapped_with);
@@ -278,12 +279,13 @@ impl RedoRequest<'_> {
     }
 
     /// Returns what an event would write, without writing it. A handler that hangs leaves half of the time for the event's row.
-    async fn find_writes(&self, task: &Task) -> Vec<Written> {
+    async fn find_writes(&self, task: &Task) -> (Vec<Written>, Vec<Footprint>) {
         let now = self.processor.committer.database.now();
         let deadline = self.deadline.halfway(now);
         let run = RedoRequest { processor: self.processor, now, deadline, timer: timeout(deadline.remaining(now)) };
         run.step(task, RedoStep::FindWrites).await;
-        Written::or_any(&lock(&task.notes.after_restore).items)
+        let notes = lock(&task.notes.after_restore);
+        (Written::or_any(&notes.items), notes.footprints.clone())
     }
 
     fn tasks(&self, at: usize, Message(json): &Message) -> Vec<Task> {

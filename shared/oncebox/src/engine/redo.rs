@@ -227,7 +227,8 @@ impl Committer {
             && self.restore_spans.uncertainty().is_zero();
         let can_pass = delivery.decided().is_done && !is_in_backup;
         let notes = &mut *lock(&delivery.notes.after_restore);
-        let items = if can_pass { notes.items.clone() } else { Vec::new() };
+        let (items, footprints) =
+            if can_pass { (notes.items.clone(), notes.footprints.clone()) } else { Default::default() };
         // Only an uncertain commit that the tables have can be ahead of earlier events without the operator's knowledge.
         notes.redone = (loss.is_certain || !can_pass).then(|| Redone { settled: true, ..Redone::default() });
         let now = loss.first_now.as_nanosecond().try_into().ok();
@@ -235,7 +236,7 @@ impl Committer {
             now,
             redone: notes.redone.clone(),
             items,
-            footprints: Vec::new(),
+            footprints,
             ..receipt
         });
         if let Some(receipt) = receipt.as_mut().filter(|_| loss.is_certain && delivery.decided().is_done) {
