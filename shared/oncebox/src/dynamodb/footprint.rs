@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::fnv;
 
-/// With more names, a footprint stands for all attributes, so that its inbox row stays small.
+/// With more names, a footprint covers all attributes, so that its inbox row stays small.
 const MAX_NAMES: usize = 24;
 
 /// It has a checksum of each name. If two names have the same, an event is listed without need.
@@ -35,6 +35,8 @@ pub(crate) struct Footprint {
 enum Whole {
     Insert,
     Replace,
+    /// An update with too many names, and the sum of their checksums.
+    Update(u32),
 }
 
 impl Footprint {
@@ -84,15 +86,18 @@ impl Footprint {
     }
 
     fn overwrites(&self, other: &Self) -> bool {
-        self.whole == Some(Whole::Replace) || !self.sets.is_disjoint(&other.sets) || !self.sets.is_disjoint(&other.adds)
+        matches!(self.whole, Some(Whole::Replace | Whole::Update(_)))
+            || !self.sets.is_disjoint(&other.sets)
+            || !self.sets.is_disjoint(&other.adds)
     }
 
     fn bounded(self) -> Self {
-        if self.whole.is_some() || self.sets.len() + self.adds.len() > MAX_NAMES {
-            Self::WHOLE_ITEM.clone()
-        } else {
-            self
-        }
+        let earlier = match self.whole {
+            Some(Whole::Update(sum)) => sum,
+            _ if self.sets.len() + self.adds.len() > MAX_NAMES => 0,
+            _ => return self,
+        };
+        Self::whole(Whole::Update(self.sets.into_iter().chain(self.adds).fold(earlier, u32::wrapping_add)))
     }
 
     /// Every name counts, also that of an operand, because the result depends on it.
@@ -142,6 +147,8 @@ mod tests {
             (&sets("a", MAX_NAMES), &sets("b", MAX_NAMES), false),
             (&sets("a", 100), add, true),
             (upsert, upsert, false),
+            (&sets("a", 30).versioned_by("version"), &sets("a", 30).versioned_by("version"), false),
+            (&sets("a", 30).versioned_by("version"), &sets("a", 31).versioned_by("version"), true),
             (upsert, &sets("b", 1).versioned_by("version"), true),
             (&upsert.clone().in_sequence(), &sets("b", 100).versioned_by("version").in_sequence(), false),
             (upsert, add, true),

@@ -46,7 +46,7 @@ pub(super) fn raced<'a>(events: &[&'a Lost], listed: impl Iterator<Item = &'a Lo
 }
 
 impl Lost {
-    /// Names the item of a write. A raw put does not show its key, so the event's aggregate stands for that.
+    /// Names the item of a write. A raw put does not show its key, so the event's aggregate is used instead.
     fn target(&self, write: Written) -> (Written, Option<String>) {
         (write.as_read(), write.item().is_none().then(|| self.entity()))
     }
