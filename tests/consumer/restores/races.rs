@@ -8,7 +8,7 @@ use oncebox_testing::SqsBatch;
 use serde_json::{Value, json};
 
 use super::counter::{FAILURES, body, redo, restore_same, send, shop};
-use super::shop::{Shop, event, wait};
+use super::shop::{Shop, dated, event, wait};
 use super::{lost, waiting};
 
 /// Commits steps 3 ms apart. Each has an aggregate, and the milliseconds by which its receipt is off.
@@ -472,4 +472,16 @@ async fn an_upsert_is_named_if_an_inexact_backup_has_only_the_addition_after_it(
         assert_eq!(shop.decide("1", lost()).await, []);
         assert_eq!(redo(&shop).await.len(), named);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_race_in_a_fifo_group_is_named_if_times_and_sequences_disagree() {
+    let (mut shop, backup) = shop().await;
+    shop.is_fifo = true;
+    for (id, age) in [("1", 0), ("2", 100)] {
+        shop.send_body(dated(&event("Set", id, json!({})), shop.database.now() - Duration::from_secs(age))).await;
+    }
+    shop.shift_receipt_by_millis("2", -1010);
+    shop.restore(&backup).await;
+    assert_eq!(redo(&shop).await, [(1, Doubt::OtherOrder)]);
 }

@@ -240,3 +240,14 @@ async fn a_stale_upsert_is_named_if_the_newer_one_lacks_its_attribute() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_insert_is_named_if_only_its_time_puts_it_first_in_a_fifo_queue() {
+    let (mut shop, backup) = shop_without_rows().await;
+    shop.is_fifo = true;
+    for (id, data, age) in [("1", json!({"item": "2"}), 0), ("2", json!({"insert": true}), 20)] {
+        shop.send_body(dated(&event("Project", id, data), shop.database.now() - Duration::from_secs(age))).await;
+    }
+    shop.restore(&backup).await;
+    assert_eq!(redo(&shop).await, [(1, Doubt::UnknownOrder)]);
+}

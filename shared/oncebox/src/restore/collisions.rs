@@ -67,7 +67,8 @@ impl Lost {
             attributes.collides_with(of_rival)
                 && (self.sets_unchecked(own, attributes) || rival.sets_unchecked(other, of_rival))
         };
-        rival.writes().filter(is_same_item).any(is_open) && !self.shares_queue(rival)
+        let follows_sequences = self.answer.sequence.cmp(&rival.answer.sequence) != rival.place.cmp(&self.place);
+        rival.writes().filter(is_same_item).any(is_open) && !(follows_sequences && self.shares_queue(rival))
     }
 
     /// Such a write can leave an item as it was, so even a rival that finds the same item proves nothing about their order.

@@ -17,6 +17,12 @@ impl Lost {
         self.is_fifo && self.consumer == other.consumer && self.entity() == other.entity()
     }
 
+    /// Returns whether a FIFO queue has delivered this event before the other, according to both their sequences and their times.
+    pub(super) fn is_queued_before(&self, other: &Self) -> bool {
+        let has_lower_sequence = self.answer.sequence.is_some() && self.answer.sequence < other.answer.sequence;
+        has_lower_sequence && self.answer.occurred_at <= other.answer.occurred_at && self.shares_queue(other)
+    }
+
     /// Returns whether the other event can have been committed while this one ran.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         let (began_at, at) = (self.answer.began_at.unwrap_or(self.answer.first_at), other.answer.first_at);

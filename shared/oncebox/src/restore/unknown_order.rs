@@ -48,7 +48,7 @@ fn last_guess<'a>(writes: &[Write<'a>], may_be_replaced: bool) -> Option<&'a Los
 
 /// Without a row, nothing says whether the item had refused the event before, and any other write can change that.
 fn can_be_refused((event @ Lost { answer, .. }, attributes): Write<'_>, all: &[Write<'_>]) -> bool {
-    let follows = |(other, _): &Write<'_>| other.shares_queue(event) && other.answer.first_at >= answer.first_at;
+    let follows = |(other, _): &Write<'_>| std::ptr::eq(event, *other) || event.is_queued_before(other);
     let is_raced_insert = || attributes == Footprint::INSERT && !all.iter().all(follows);
     !answer.has_row && (answer.has_condition || answer.error.is_some() || is_raced_insert())
 }
