@@ -10,7 +10,7 @@ use super::fnv;
 /// With more names, a footprint covers all attributes, so that its inbox row stays small.
 const MAX_NAMES: usize = 24;
 
-/// It has a checksum of each name. If two names have the same, an event is listed without need.
+/// The attributes of one write, as checksums of their names. Equal checksums can list an event without need.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Footprint {

@@ -75,7 +75,7 @@ pub(crate) struct Redone {
     /// Whether the handler has read other values, and sets an item that it has read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) other_reads: bool,
-    /// What an upsert has not written, because a newer one came first.
+    /// The write of an upsert that was skipped, because a newer one came first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) stale: Option<(Written, Footprint)>,
     /// Whether the tables had its writes already, from the backup or from an operator.

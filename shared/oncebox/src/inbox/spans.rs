@@ -111,7 +111,7 @@ impl Spans {
         self.0.iter().find(|span| at <= span.until && !is_in_backup(span)).map(|span| span.until)
     }
 
-    /// Returns whether a backup can have a commit that was built `at` and sent within `timeout`, but need not.
+    /// Returns whether a commit is too near a backup to tell if the backup has it. It was built `at` and sent within `timeout`.
     pub(crate) fn is_at_edge(&self, at: Timestamp, timeout: Duration) -> bool {
         self.0.iter().any(|span| Side::of(at.as_microsecond(), whole_seconds(timeout), span) == Side::Near)
     }
