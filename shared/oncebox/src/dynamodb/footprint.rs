@@ -6,6 +6,7 @@ use aws_sdk_dynamodb::types::{TransactWriteItem, Update};
 use serde::{Deserialize, Serialize};
 
 use super::fnv;
+use super::update_words::{clause_of, words};
 
 /// With more names, a footprint covers all attributes, so that its inbox row stays small.
 const MAX_NAMES: usize = 24;
@@ -102,12 +103,11 @@ impl Footprint {
 
     /// Every name counts, also that of an operand, because the result depends on it.
     fn update(mut self, update: &Update) -> Self {
-        let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '#' | ':' | '_');
         let mut is_addition = false;
-        for word in update.update_expression.split(is_separator) {
-            if ["SET", "ADD", "REMOVE", "DELETE"].iter().any(|clause| word.eq_ignore_ascii_case(clause)) {
-                is_addition = word.eq_ignore_ascii_case("ADD");
-            } else if !word.starts_with(':') && !["", "if_not_exists", "list_append"].contains(&word) {
+        for word in words(&update.update_expression) {
+            if let Some(clause) = clause_of(word) {
+                is_addition = clause == "ADD";
+            } else if !word.starts_with(':') && !["if_not_exists", "list_append"].contains(&word) {
                 let name = update.expression_attribute_names().and_then(|names| names.get(word));
                 let name = name.map_or(word, String::as_str);
                 self = if is_addition { self.add(name) } else { self.set(name) };

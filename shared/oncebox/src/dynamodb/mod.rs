@@ -37,6 +37,7 @@ mod store;
 mod structs;
 mod table;
 mod tokens;
+pub(crate) mod update_words;
 mod write_headers;
 
 pub(crate) use attempts::FailedWrite;

@@ -4,10 +4,10 @@ use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem, Update};
 use bigdecimal::BigDecimal;
 
 use crate::dynamodb::guard::{Seen, Sighting};
+use crate::dynamodb::update_words::{clause_of, is_in_word};
 use crate::dynamodb::{Address, Checksum, Item};
 use crate::effect::{ConditionalEffect, is_dated_marker};
 
-const CLAUSES: [&str; 4] = ["SET", "ADD", "REMOVE", "DELETE"];
 /// DynamoDB refuses a number with a larger exponent, whose subtraction could take very long.
 const MAX_SCALE: u64 = 200;
 
@@ -75,7 +75,7 @@ fn of_update(update: &Update, before: Option<&Item>) -> Checksum {
         let (mut change, mut last_name, mut assigned) = (Checksum::of(clause), "", "");
         for piece in part.split_inclusive(|letter| !is_in_word(letter)) {
             let word = piece.trim_end_matches(|letter| !is_in_word(letter));
-            if let Some(keyword) = CLAUSES.into_iter().find(|keyword| word.eq_ignore_ascii_case(keyword)) {
+            if let Some(keyword) = clause_of(word) {
                 (all, change, clause) = (all.and(change), Checksum::of(keyword), keyword);
             } else if let Some(value) = value_of(word) {
                 change = change.then(of_change(std::mem::take(&mut assigned), value, before));
@@ -103,10 +103,6 @@ fn of_change(name: &str, value: &AttributeValue, before: Option<&Item>) -> Check
     let old = before.and_then(|item| number(item.get(name)?));
     let difference = old.and_then(|old| Some(AttributeValue::N((number(value)? - old).to_plain_string())));
     Checksum::of_value(difference.as_ref().unwrap_or(value))
-}
-
-fn is_in_word(letter: char) -> bool {
-    letter.is_ascii_alphanumeric() || matches!(letter, '#' | ':' | '_')
 }
 
 #[cfg(test)]

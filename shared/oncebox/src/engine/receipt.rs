@@ -5,6 +5,7 @@ use aws_sdk_dynamodb::types::TransactWriteItem;
 use super::fingerprint::Fingerprint;
 use super::{Committer, Delivery, MAX_INVOCATION, Verdict};
 use crate::dynamodb::guard::Seen;
+use crate::dynamodb::update_words::{clause_of, words};
 use crate::dynamodb::{Address, Footprint, Intent, Item, ItemId};
 use crate::effect::{ConditionalEffect, Outgoing, WriteKind, is_dated_marker};
 use crate::inbox::{CallReceipt, InboxKey, Receipt, Written, checksum, whole_seconds};
@@ -116,8 +117,6 @@ fn has_set(item: &Item) -> bool {
     item.iter().any(|(name, value)| (value.is_ss() || value.is_ns() || value.is_bs()) && !is_dated_marker(name))
 }
 
-/// Returns whether an update expression has no other clause than `ADD`. The names of clauses are reserved words.
 fn only_adds(expression: &str) -> bool {
-    let is_other_clause = |word: &str| ["SET", "REMOVE", "DELETE"].iter().any(|name| word.eq_ignore_ascii_case(name));
-    !expression.split_whitespace().any(is_other_clause)
+    words(expression).filter_map(clause_of).all(|clause| clause == "ADD")
 }
