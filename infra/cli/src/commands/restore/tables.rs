@@ -94,28 +94,26 @@ impl Tables {
 
     /// Refuses a consumer that would write twice: others have restored tables, and all of its own are older than the backup.
     pub(super) fn check_restored(&self, consumer: &str) -> Result<(), Failure> {
-        let own = Vec::from_iter(self.tables.iter().filter(|used| used.function == consumer));
-        if own.is_empty() || own.iter().any(|used| self.may_be_restored(&used.table)) {
+        let own = Vec::from_iter(self.of(consumer));
+        if own.is_empty() || own.iter().any(|table| self.may_be_restored(table)) {
             return Ok(());
         }
         Err(Failure::Failed(format!(
             "{consumer} has RESTORE_SPAN, but its tables are older than the backup ({}), so a redo would write twice; remove \
              the span from it, and from Globals; if you have restored its items in place, add --consumer {consumer}",
-            Vec::from_iter(own.iter().map(|used| used.table.as_str())).join(", ")
+            own.join(", ")
         )))
     }
 
     /// Refuses an event that would write twice: it writes a table that is older than the backup, while others are restored.
     pub(super) fn check_writes(&self, consumer: &str, may_write: impl Fn(&str) -> bool) -> Result<(), Failure> {
-        let mut own = self.tables.iter().filter(|used| used.function == consumer);
-        let Some(old) = own.find(|used| !self.may_be_restored(&used.table) && may_write(&used.table)) else {
+        let Some(old) = self.of(consumer).find(|table| !self.may_be_restored(table) && may_write(table)) else {
             return Ok(());
         };
         Err(Failure::Failed(format!(
-            "{consumer} writes the table {}, which is older than the backup, so a redo would write twice; restore that table \
+            "{consumer} writes the table {old}, which is older than the backup, so a redo would write twice; restore that table \
              too and deploy its new name, or remove the span from {consumer} if it writes no restored table; if you have \
-             restored the items in place, add --consumer {consumer}",
-            old.table
+             restored the items in place, add --consumer {consumer}"
         )))
     }
 
