@@ -72,7 +72,6 @@ async fn sent(stack: &Stack) -> (BTreeSet<String>, usize, Vec<usize>) {
     (events, stack.items("timers").await.len(), requests)
 }
 
-/// Returns the results of a report, such as `billing: 2 redo`.
 /// Makes it look as if the first commit of an event had stored other values.
 async fn change_first_writes(stack: &Stack, consumer: &str, event: &str) {
     let is_its_row = |row: &Item| row["pk"].as_s().is_ok_and(|pk| pk.starts_with(consumer) && pk.ends_with(event));
@@ -83,6 +82,7 @@ async fn change_first_writes(stack: &Stack, consumer: &str, event: &str) {
     put(stack, "inbox", row).await;
 }
 
+/// Returns the results of a report, such as `billing: 2 redo`.
 fn results(report: &Value) -> BTreeSet<String> {
     let line = |one: &Value| format!("{}: {} {}", one["consumer"], one["events"], one["result"]).replace('"', "");
     report["forecasts"].as_array().unwrap().iter().map(line).collect()
