@@ -251,3 +251,21 @@ async fn an_insert_is_named_if_only_its_time_puts_it_first_in_a_fifo_queue() {
     shop.restore(&backup).await;
     assert_eq!(redo(&shop).await, [(1, Doubt::UnknownOrder)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_upsert_that_was_in_its_queue_at_the_backup_is_named_if_a_copy_makes_it_stale() {
+    for (is_fifo, attribute) in [(false, "n"), (false, "other"), (true, "n"), (true, "other")] {
+        let (mut shop, backup) = shop_without_rows().await;
+        shop.is_fifo = is_fifo;
+        for (id, attribute, hours) in [("1", "n", 3), ("2", attribute, 0)] {
+            let upsert = event("Project", id, json!({"item": "stock", "attribute": attribute}));
+            shop.send_body(dated(&upsert, shop.database.now() - Duration::from_hours(hours))).await;
+        }
+        shop.restore(&backup).await;
+        assert_eq!(shop.deliver(&shop.kept[1], 1).await, "applied");
+        let expected = if attribute == "n" { (vec![], 1) } else { (vec![(2, Doubt::UnknownOrder)], 10) };
+        for _ in 0..2 {
+            assert_eq!((redo(&shop).await, shop.n("stock")), expected, "{is_fifo} {attribute}");
+        }
+    }
+}
