@@ -204,7 +204,7 @@ async fn a_restore_brings_back_the_writes_names_what_is_lost_and_repeats_nothing
     assert!(printed.contains(&format!("if you have stopped {api}")), "{printed}");
     let again = tool.json(&["replay", "--restore", "--dry-run"]).1;
     assert_eq!(column(&again["to_compare"], "event_id"), [of_both]);
-    let trace = tool.json(&["trace", of_both]).1.to_string();
+    let trace = tool.json(&["trace", of_both]).1["steps"].to_string();
     assert_eq!(trace.matches("redone after a restore").count(), CONSUMERS.len(), "{trace}");
 
     // Copies of all events wait in the queues.
