@@ -269,3 +269,32 @@ async fn an_upsert_that_was_in_its_queue_at_the_backup_is_named_if_a_copy_makes_
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_old_upsert_is_named_if_the_command_has_redone_a_newer_one_first() {
+    let (mut shop, backup) = shop_without_rows().await;
+    for (id, attribute, hours) in [("1", "n", 3), ("2", "other", 0)] {
+        let upsert = event("Project", id, json!({"item": "stock", "attribute": attribute}));
+        shop.send_body(dated(&upsert, shop.database.now() - Duration::from_hours(hours))).await;
+    }
+    shop.restore(&backup).await;
+    let old = shop.kept.remove(0);
+    redo(&shop).await;
+    shop.kept.push(old);
+    assert_eq!((redo(&shop).await, shop.n("stock")), (vec![(2, Doubt::UnknownOrder)], 10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_event_is_named_only_if_its_item_has_lost_a_write() {
+    for steps in [&[][..], &["add 5"]] {
+        let (mut shop, backup) = shop_without_rows().await;
+        send(&mut shop, steps).await;
+        shop.restore(&backup).await;
+        wait(Duration::from_secs(1)).await;
+        assert_eq!(send_sale(&mut shop, 0).await, "stale");
+        send(&mut shop, &["add 1"]).await;
+        for _ in 0..2 {
+            assert_eq!(redo(&shop).await, Vec::from_iter(steps.iter().map(|_| (1, Doubt::UnknownOrder))));
+        }
+    }
+}

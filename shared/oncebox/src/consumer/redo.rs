@@ -102,6 +102,9 @@ pub struct Answer {
     /// Whether the event is not lost, but has written to the restored tables. Without a row, its item can also refuse it.
     #[serde(default)]
     pub(crate) is_committed: bool,
+    /// Why a committed event without a row matters.
+    #[serde(default)]
+    pub(crate) role: Role,
     /// Whether its type has no handler, and the item that it would advance lacks an earlier event.
     #[serde(default)]
     pub(crate) is_skip_after_gap: bool,
@@ -133,6 +136,19 @@ pub struct Answer {
     pub(crate) has_same_changes: bool,
     /// How its redo compares with its first commit.
     pub(crate) redone: Option<Redone>,
+}
+
+/// Why an event without a row matters, although its item has it or refuses it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Role {
+    /// The backup can have lacked it.
+    #[default]
+    Lost,
+    /// It has occurred after the span, and can have passed a lost event.
+    New,
+    /// It is a stale upsert from before the backup. Its item does not show whether it was still in its queue then.
+    Replaced,
 }
 
 /// What the events of one request share.
@@ -210,8 +226,8 @@ impl RedoRequest<'_> {
             // Without a row, only the item shows whether the event is missing.
             if answer.has_row || answer.wait.is_some() || matches!(verdict, Verdict::Applied | Verdict::Transient(_)) {
                 lost.push(answer);
-            } else if with_committed && self.backup_may_lack(task, answer.first_at, &verdict) {
-                committed.push(Answer { is_committed: true, ..answer });
+            } else if with_committed && let Some(role) = self.role(task, &answer, &verdict) {
+                committed.push(Answer { is_committed: true, role, ..answer });
             }
         }
         committed.retain(|answer| {
@@ -225,13 +241,19 @@ impl RedoRequest<'_> {
         Ok(lost.into_iter().chain(committed).collect())
     }
 
-    /// Returns whether the backup can have lacked an event without a row, although its item has it or refuses it. A skipped type
-    /// does not count, because it only advances a version.
-    fn backup_may_lack(&self, task: &Task, occurred_at: Timestamp, verdict: &Verdict) -> bool {
-        let Some((backup, end)) = self.processor.committer.restore_spans.latest() else { return false };
+    /// A skipped type has no role, because it only advances a version.
+    fn role(&self, task: &Task, answer: &Answer, verdict: &Verdict) -> Option<Role> {
+        let (backup, end) = self.processor.committer.restore_spans.latest().filter(|_| task.has_handler)?;
         // An older event can have waited in its queue at the time of the backup.
         let may_have_waited = lock(&task.notes.after_restore).has_restore_mark || verdict.error().is_some();
-        task.has_handler && occurred_at <= end && (backup < occurred_at || may_have_waited)
+        if end < answer.first_at {
+            Some(Role::New)
+        } else if backup < answer.first_at || may_have_waited {
+            Some(Role::Lost)
+        } else {
+            (*verdict == Verdict::Stale && answer.footprints.iter().any(Footprint::is_versioned))
+                .then_some(Role::Replaced)
+        }
     }
 
     /// Returns what a redo would do now. An event at an edge names its items too, so that only their users wait for it.
@@ -362,6 +384,7 @@ impl Task {
             wait,
             is_overtaken: obstacle == Some(Obstacle::Overtaken),
             is_committed: notes.committed.is_some(),
+            role: Role::Lost,
             is_skip_after_gap: !self.has_handler && committed_at.is_none() && self.trace.gap.get().is_some(),
             has_data: self
                 .notes

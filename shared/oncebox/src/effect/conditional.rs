@@ -18,8 +18,6 @@ pub(crate) struct Writer<'a> {
     pub(crate) now: Timestamp,
     /// The end of the latest span in epoch milliseconds, if only the item can show that the backup has lacked the event.
     pub(crate) restore_mark: Option<i64>,
-    /// The same mark, if a queue delivers an event of the span. It can pass an older one that the backup has lacked.
-    pub(crate) passing_mark: Option<i64>,
 }
 
 /// A single conditional write whose item remembers the event that wrote it.
@@ -116,7 +114,7 @@ pub(crate) mod samples {
     }
 
     pub(crate) fn billing(event: &Envelope) -> Writer<'_> {
-        Writer { consumer: "billing", event, now: jiff::Timestamp::UNIX_EPOCH, restore_mark: None, passing_mark: None }
+        Writer { consumer: "billing", event, now: jiff::Timestamp::UNIX_EPOCH, restore_mark: None }
     }
 
     pub(crate) fn key() -> Item {

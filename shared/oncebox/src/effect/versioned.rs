@@ -64,11 +64,9 @@ impl VersionedWrite {
             update = update.set(&self.name(EVENT_ADVANCED_AT), number(writer.now.as_millisecond()));
             update = update.add(&self.name(EVENT_ADVANCED_BY), AttributeValue::Ss(vec![writer.consumer.to_owned()]));
         }
-        // The upsert that this one passes will be stale, so it cannot leave its own mark.
-        let passing_mark = writer.passing_mark.filter(|_| matches!(expect, Expect::Older));
         if self.is_skip {
             update = update.set(&self.skipped_name(writer), number(self.version));
-        } else if let Some(mark) = writer.restore_mark.or(passing_mark) {
+        } else if let Some(mark) = writer.restore_mark {
             update = update.set(EVENT_RESTORE_SPAN, number(mark));
         }
 

@@ -133,16 +133,10 @@ impl Committer {
 
     fn writer<'a>(&'a self, delivery: &'a Delivery<'_>) -> Writer<'a> {
         // A row shows that the backup has lacked an event, and so does a later time.
-        let span = self.restore_spans.latest().filter(|_| !self.writes_row_of(delivery));
-        let occurred_by = |time| delivery.event.occurred_at().ok().flatten() <= Some(time);
-        let is_from_queue = delivery.decision.is_none();
-        Writer {
-            consumer: &self.consumer,
-            event: delivery.event,
-            now: delivery.now,
-            restore_mark: span.and_then(|(backup, end)| occurred_by(backup).then(|| end.as_millisecond())),
-            passing_mark: span.and_then(|(_, end)| (is_from_queue && occurred_by(end)).then(|| end.as_millisecond())),
-        }
+        let is_older = |(backup, _): &_| delivery.event.occurred_at().ok().flatten() <= Some(*backup);
+        let span = self.restore_spans.latest().filter(|_| !self.writes_row_of(delivery)).filter(is_older);
+        let restore_mark = span.map(|(_, end)| end.as_millisecond());
+        Writer { consumer: &self.consumer, event: delivery.event, now: delivery.now, restore_mark }
     }
 
     async fn write_item(

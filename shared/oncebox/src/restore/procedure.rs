@@ -8,7 +8,8 @@ use serde_json::value::RawValue;
 use super::lost::{Lost, has_room};
 use super::pass::Pass;
 use super::skips;
-use crate::consumer::redo::{Answer, Message, Request, WITH_COMMITTED};
+use crate::consumer::redo::{Answer, Message, Request, Role, WITH_COMMITTED};
+use crate::dynamodb::Footprint;
 use crate::engine::{Decision, Wait};
 use crate::inbox::Written;
 
@@ -18,8 +19,10 @@ pub struct Restore {
     pub(super) events: Vec<Lost>,
     /// The events that have written to the restored tables.
     pub(super) committed: Vec<Lost>,
-    /// The events without an inbox row that the backup may lack, and that their items have or refuse. They have no place in the order.
+    /// The events without an inbox row that have a [`Role`]. They have no place in the order.
     pub(super) without_row: Vec<Lost>,
+    /// The writes of the replaced upserts among them. One event for each is enough, and the outbox can keep days of them.
+    replaced: BTreeSet<(Vec<Written>, Vec<Footprint>)>,
     /// The consumer and the key of each event that was found.
     pub(super) found: BTreeSet<(String, String)>,
 }
@@ -55,6 +58,8 @@ impl Restore {
             let request = Request::FindLost(part.iter().cloned().chain(marker).collect());
             for answer in consumers.ask(consumer, &request).await? {
                 if let Some(message) = part.get(answer.position.0).cloned()
+                    && (answer.role != Role::Replaced
+                        || self.replaced.insert((answer.items.clone(), answer.footprints.clone())))
                     && self.found.insert((consumer.to_owned(), answer.key.clone()))
                 {
                     let event = Lost { place: self.found.len(), ..Lost::new((consumer, is_fifo), answer, message) };

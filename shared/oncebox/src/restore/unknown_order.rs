@@ -3,9 +3,10 @@
 //! Nothing says when such an event was committed, or when it was redone. So its time proves nothing, and only the other writes of
 //! its item count.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Lost;
+use crate::consumer::redo::Role;
 use crate::dynamodb::Footprint;
 use crate::inbox::Written;
 
@@ -20,9 +21,22 @@ pub(super) fn find<'a>(events: impl Iterator<Item = &'a Lost>) -> Vec<&'a Lost> 
             items.entry(write.as_read()).or_default().push((event, attributes));
         }
     }
+    items.values_mut().for_each(remove_unaffected);
     // Otherwise, the item has refused them all, and is as in the backup.
     items.retain(|_, writes| writes.iter().any(|(event, _)| event.answer.error.is_none()));
     items.iter().filter_map(|(item, writes)| last_guess(writes, items.contains_key(&item.of_any_item()))).collect()
+}
+
+/// Removes the writes of an item whose order the restore cannot have changed.
+fn remove_unaffected(writes: &mut Vec<Write<'_>>) {
+    let is_replaced = |event: &Lost| event.answer.role == Role::Replaced;
+    let later = writes.iter().filter(|(event, attributes)| !is_replaced(event) && attributes.is_versioned());
+    let upserts = BTreeSet::from_iter(later.map(|(_, attributes)| *attributes));
+    writes.retain(|(event, own)| !is_replaced(event) || upserts.iter().any(|other| own.collides_with(other)));
+    let is_new = |Lost { answer, .. }: &Lost| answer.role == Role::New || (answer.has_row && answer.redone.is_none());
+    if writes.iter().all(|(event, _)| is_new(event)) {
+        writes.retain(|(event, _)| event.answer.has_row);
+    }
 }
 
 /// `may_be_replaced` says that the item's table has had a put whose key is unknown.
