@@ -1,5 +1,6 @@
 //! A restore redoes writes, and nothing else.
 
+mod by_hand;
 mod counter;
 mod neighbours;
 mod order;

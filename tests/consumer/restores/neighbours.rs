@@ -138,7 +138,7 @@ async fn writes_by_hand_put_no_earlier_event_in_doubt() {
     shop.restore(&backup).await;
     wait(Duration::from_secs(1)).await;
     assert_eq!(shop.redo().await.len(), 1);
-    assert_eq!((shop.decide("1", done()).await, redo(&shop).await), (vec![], vec![]));
+    assert_eq!((shop.decide("1", done()).await, redo(&shop).await), (vec![], vec![(1, Doubt::ByHand)]));
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use super::counter::{body, redo, reorder, sell, send, shop, step};
 use super::races::redo_with_failures;
 use super::shop::{Backup, Shop, dated, event, wait};
 
-async fn shop_without_rows() -> (Shop, Backup) {
+pub(super) async fn shop_without_rows() -> (Shop, Backup) {
     let (mut shop, backup) = shop().await;
     shop.configure = |builder| {
         builder.remember_in_items_only().on_type("Step", step).on_type("sell", sell).on_type("reorder", reorder)

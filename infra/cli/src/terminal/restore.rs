@@ -168,6 +168,7 @@ fn describe(doubt: Doubt) -> (&'static str, &'static str) {
             "other order",
             "another event has written the same item, and the two can have had the other order before the restore",
         ),
+        Doubt::ByHand => ("by hand", "you have made its writes, and other events can have written the same items"),
         _ => ("unknown order", "without an inbox row, its order with other events of its items is a guess"),
     }
 }

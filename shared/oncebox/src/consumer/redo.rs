@@ -383,7 +383,7 @@ impl Task {
             is_outage: wait.is_none() && self.notes.has_met_outage.load(Ordering::Relaxed),
             wait,
             is_overtaken: obstacle == Some(Obstacle::Overtaken),
-            is_committed: notes.committed.is_some(),
+            is_committed: notes.committed.is_some() || notes.redone.as_ref().is_some_and(|redone| redone.by_hand),
             role: Role::Lost,
             is_skip_after_gap: !self.has_handler && committed_at.is_none() && self.trace.gap.get().is_some(),
             has_data: self

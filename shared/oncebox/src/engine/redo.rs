@@ -167,8 +167,14 @@ impl Committer {
             return Err(id_reused());
         }
         let Some(loss) = self.restore_spans.loss(&row, delivery.deadline.remaining(delivery.now)) else {
-            let committed = self.restore_spans.has_marked(&row).then(|| Receipt::read(&row)).flatten();
-            lock(&delivery.notes.after_restore).committed = committed.map(Box::new);
+            if self.restore_spans.has_marked(&row) {
+                let notes = &mut *lock(&delivery.notes.after_restore);
+                notes.committed = Receipt::read(&row).map(Box::new);
+                // `settle` has given this row to an event that had none.
+                if notes.committed.is_none() && !self.writes_inbox_rows() {
+                    (notes.items, notes.redone) = (Written::or_any(&[]), Some(Redone::settled(true)));
+                }
+            }
             return Err(Verdict::Duplicate);
         };
         delivery.notes.loss.get_or_init(|| Box::new(loss));
@@ -205,7 +211,10 @@ impl Committer {
                 mark,
                 true,
             ),
-            (Some(key), None) if delivery.decided().is_done => key.put_with(None, mark, false),
+            (Some(key), None) if delivery.decided().is_done => {
+                lock(&delivery.notes.after_restore).redone = Some(Redone::settled(true));
+                key.put_with(None, mark, false)
+            }
             _ => return Verdict::Duplicate,
         };
         let put = match put {
@@ -229,8 +238,9 @@ impl Committer {
         let notes = &mut *lock(&delivery.notes.after_restore);
         let (items, footprints) =
             if can_pass { (notes.items.clone(), notes.footprints.clone()) } else { Default::default() };
+        let by_hand = loss.is_certain && delivery.decided().is_done;
         // Only an uncertain commit that the tables have can be ahead of earlier events without the operator's knowledge.
-        notes.redone = (loss.is_certain || !can_pass).then(|| Redone { settled: true, ..Redone::default() });
+        notes.redone = (loss.is_certain || !can_pass).then(|| Redone::settled(by_hand));
         let now = loss.first_now.as_nanosecond().try_into().ok();
         let mut receipt = loss.receipt.clone().map(|receipt| Receipt {
             now,
@@ -239,7 +249,7 @@ impl Committer {
             footprints,
             ..receipt
         });
-        if let Some(receipt) = receipt.as_mut().filter(|_| loss.is_certain && delivery.decided().is_done) {
+        if let Some(receipt) = receipt.as_mut().filter(|_| by_hand) {
             // The backup has lacked the writes, so the operator has made them at some time since the span's end.
             let end = Timestamp::from_millisecond(loss.commit.until).unwrap_or_default();
             let within = whole_seconds(delivery.now.duration_since(end).unsigned_abs());

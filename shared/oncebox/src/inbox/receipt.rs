@@ -81,6 +81,15 @@ pub(crate) struct Redone {
     /// Whether the tables had its writes already, from the backup or from an operator.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) settled: bool,
+    /// Whether they are from an operator.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) by_hand: bool,
+}
+
+impl Redone {
+    pub(crate) fn settled(by_hand: bool) -> Self {
+        Self { settled: true, by_hand, ..Self::default() }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

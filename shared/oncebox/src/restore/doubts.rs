@@ -22,6 +22,8 @@ pub enum Doubt {
     OtherOrder,
     /// It has no inbox row, so its order with another event that uses its items is a guess.
     UnknownOrder,
+    /// The operator has made its writes, and another event can have written one of its items too.
+    ByHand,
 }
 
 /// The latest places of the events that have written each item, and each table.
@@ -97,8 +99,19 @@ impl Restore {
         doubts.extend(unknown.into_iter().map(|event| (event, Doubt::UnknownOrder)));
         let raced = collisions::raced(&events, doubts.iter().map(|(event, _)| *event));
         doubts.extend(raced.into_iter().map(|event| (event, Doubt::OtherOrder)));
+        doubts.extend(self.shared_writes_by_hand().map(|event| (event, Doubt::ByHand)));
         doubts.sort_by_key(|(event, _)| (event.answer.first_at, event.place));
         doubts.dedup_by(|(one, _), (other, _)| std::ptr::eq(*one, *other));
         doubts
+    }
+
+    /// Nothing shows what an operator has written or when, so that can have undone any other write of the item.
+    fn shared_writes_by_hand(&self) -> impl Iterator<Item = &Lost> {
+        let events = self.committed.iter().chain(&self.without_row);
+        let writers = events.filter(|event| !event.is_settled() || event.is_written_by_hand());
+        writers.clone().filter(|event| event.is_written_by_hand()).filter(move |event| {
+            let mut others = writers.clone().filter(|other| !std::ptr::eq(*event, *other)).flat_map(Lost::writes);
+            others.any(|(write, _)| write.as_read().conflicts_with_any(&event.answer.items))
+        })
     }
 }

@@ -134,6 +134,10 @@ impl Lost {
         self.answer.redone.as_ref().is_some_and(|redone| redone.settled)
     }
 
+    pub(super) fn is_written_by_hand(&self) -> bool {
+        self.answer.redone.as_ref().is_some_and(|redone| redone.by_hand)
+    }
+
     /// Returns its writes with their attributes, including one that has come too late.
     pub(super) fn writes(&self) -> impl Iterator<Item = (Written, &Footprint)> {
         let Answer { items, footprints, redone, .. } = &self.answer;
