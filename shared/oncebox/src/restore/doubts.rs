@@ -105,7 +105,7 @@ impl Restore {
         doubts
     }
 
-    /// Nothing shows what an operator has written or when, so that can have undone any other write of the item.
+    /// A write by hand can have undone any other write of its item, because nothing records its values or its time.
     fn shared_writes_by_hand(&self) -> impl Iterator<Item = &Lost> {
         let events = self.committed.iter().chain(&self.without_row);
         let writers = events.filter(|event| !event.is_settled() || event.is_written_by_hand());
