@@ -181,6 +181,13 @@ impl Relay {
     }
 
     /// Returns the rows that are still unpublished, and those that their producers have deleted.
+    ///
+    /// A filter in the stream's mapping could hide the rows that producers publish themselves. But every request of a
+    /// producer that takes more than 100 ms, as after a cold start, would then delay its event until a sweep. The relay
+    /// therefore reads such a row. If the row is newer than 100 ms, the rest of the batch waits for it too.
+    ///
+    /// A relay that keeps rows restores those that a producer has deleted. If Lambda redelivers the record of such a
+    /// row after it was quarantined, the relay restores that row as well.
     async fn unpublished<'a>(
         &self,
         rows: &[(SequenceNumber<'a>, &'a Row)],

@@ -4,6 +4,13 @@
 //! aggregates, and therefore need no order among each other. Only the parts of a very large aggregate take turns.
 //!
 //! If the time ends, the next sweep continues with the first chunk that has unsent rows.
+//!
+//! A sweep claims no rows. Claims would let several sweepers share the work, but they cost a write per row, and need
+//! rules for expired claims. If two sweeps overlap, they publish the same events, and consumers recognise the copies.
+//!
+//! Rows without a sequence are sent in the order of the stream, which the relay stores in rows that wait or are kept.
+//! If the stream has missed them, they go by event id, which is the order in which their commits began. After an
+//! outage, a sweep therefore gives the relay `SWEEP_AFTER_SECONDS` to receive such rows of the last 24 hours.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
