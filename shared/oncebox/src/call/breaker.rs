@@ -2,6 +2,8 @@
 //!
 //! It opens when several calls in a row fail. After a pause, one call goes ahead as a probe, and any answer closes it.
 //!
+//! The probes are real calls, because no other request shows that a provider works.
+//!
 //! * **A partial failure is not an outage.** If a fifth of all requests fail, three often fail in a row. So the breaker
 //!   opens only after more failures than the provider's recent ones explain. An operation that the provider answered the
 //!   last time can probe without a pause, because the failures can be those of another one.

@@ -6,6 +6,9 @@
 //!
 //! * the same method and path. Query, headers and body are arguments, which can differ between deliveries.
 //! * the same closures. Only the executable that stored a call can compare them, because their types change with a build.
+//!
+//! Closures identify an operation without any setting. Comparing them across deployments would quarantine every pending
+//! call.
 
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher};

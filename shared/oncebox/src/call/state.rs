@@ -13,6 +13,8 @@
 //!
 //! `resolve --refused` is `--not-executed` for a call whose stored response is a refusal, so it also ends an `Executed` one.
 //!
+//! A discard erases the request but keeps the row, because operators cannot write the inbox.
+//!
 //! If the handler returns a temporary error for a stored response, the request is repeated while its key is valid.
 //!
 //! A delivery continues a call only if its handler returns the same [operation](super::operation) again. Otherwise, the

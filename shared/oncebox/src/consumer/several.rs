@@ -6,6 +6,12 @@
 //!   one continues there. If other messages of the batch wait for their round, it leaves them their share of the time.
 //! * Once no event is open, it is acknowledged. If the consumer has given up on an event, the message first moves to
 //!   quarantine, under the first such event. The same transaction closes it, so no further delivery runs its events.
+//!
+//! A quarantine entry for each failed event would store the whole body each time, and an operator would have to correct
+//! every copy. The one entry waits for the retries of the other events, so that no delivery competes with a repair.
+//!
+//! The progress is a row in the quarantine table. Splitting the message would need the permission to send to the queue,
+//! and finding the finished events in the inbox would take more requests with each delivery.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
