@@ -1,4 +1,6 @@
 //! What an inbox row remembers about its transaction, so that a restore can redo the writes and nothing else.
+//!
+//! A receipt does not have the response of a call, because `oncebox erase` could not reach it there.
 
 use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 use serde::{Deserialize, Serialize};

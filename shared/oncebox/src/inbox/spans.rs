@@ -9,6 +9,8 @@
 //!   states by how much, and that widens this edge.
 //!
 //! An operator decides in both uncertain cases.
+//!
+//! The span is a setting, so that it changes together with the tables' names.
 
 use std::str::FromStr;
 use std::time::Duration;

@@ -5,6 +5,14 @@
 //! Only the inbox rows keep the progress, so the procedure can stop anywhere and start again. They also show which events have
 //! written to the restored tables, so an event that one of these has overtaken waits, whatever has made it late.
 //!
+//! A waiting event needs no row in quarantine, because its inbox row stays lost until it is finished. The operator's
+//! decision is part of the invocation, so it needs no table and no permission. The tool refuses a restored inbox
+//! instead of reading two tables, because the old one can stay the inbox.
+//!
+//! A redo that would emit other data waits, because other services rely on the first data. A redo that only stores
+//! other values is listed, because a handler that stores the system's time would otherwise need a decision for every
+//! event.
+//!
 //! `procedure.rs` has the steps, and `pass.rs` walks through the events. `waiting.rs` decides which wait for which, and
 //! `neighbours.rs` corrects their order. `swaps.rs` knows when that is no longer possible. `losses.rs` finds what no redo brings
 //! back, and `doubts.rs` what a redo has changed. `timing.rs` defines neighbours and rivals.

@@ -2,6 +2,9 @@
 //!
 //! [`search`] finds the events. For each one, [`stored`] reads the tables of every function, and [`publication`] and
 //! [`delivery`] explain what these leave open. [`story`] arranges the events by their causes.
+//!
+//! A story comes from kept outbox rows and their `causationid`. An index of the inbox by entity would cost one more
+//! write for every applied event, and would still miss consumers without an inbox.
 
 mod capped;
 mod delivery;
