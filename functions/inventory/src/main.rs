@@ -1,6 +1,6 @@
 //! Starts the function `inventory`.
 
-// It saves CPU time; see docs/decisions.md.
+// It saves CPU time; the workspace's Cargo.toml says how much.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -14,7 +14,7 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Creates one connection pool for all SDK clients.
 ///
 /// By default, each SDK client creates its own pool and parses the machine's root certificates twice, which is half of
-/// a function's start; see docs/decisions.md. A client with other timeouts still gets its own pool.
+/// a function's start. A client with other timeouts still gets its own pool.
 pub(super) fn client() -> SharedHttpClient {
     let usual = HttpConnectorSettings::builder().connect_timeout(CONNECT_TIMEOUT).build();
     let shared = SharedHttpConnector::new(connector(Some(&usual), None));
