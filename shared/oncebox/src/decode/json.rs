@@ -78,7 +78,17 @@ pub fn json(source: impl Into<String>) -> Json {
 ///
 /// Name the producer's [`id`](Json::id), such as `/detail/paymentId`, because EventBridge's own `id` changes when a producer
 /// retries `PutEvents`. A decoder without one takes only the events of AWS services. It recognises a copy from another
-/// Region, which also has a new `id`, for the services that `docs/messages.md` lists.
+/// Region, which also has a new `id`, by the following fields. That costs one more inbox row for each event.
+///
+/// | Events | Fields |
+/// |---|---|
+/// | S3 | Bucket, key, and the sequencer or the request id |
+/// | Any "via CloudTrail" | `eventID` |
+/// | ECS task state | Task and `version` |
+/// | EC2 instance state, Step Functions execution status | Instance or execution, state, and time |
+/// | CloudWatch alarm state, schedules | Alarm or rule, and time |
+///
+/// If a decoder with an `id` gets one of these events without that id, it logs a warning and uses these fields.
 pub fn event_bridge() -> Json {
     let decoder = json("").source("/source").event_type("/detail-type").time("/time").data("/detail");
     Json { is_event_bridge: true, ..decoder }

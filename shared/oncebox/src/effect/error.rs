@@ -127,6 +127,8 @@ impl fmt::Debug for HandlerError {
 /// The consumer finds it anywhere among the sources of a handler's error: below anyhow's context, in a box, or in a
 /// variant of your own type that has it as `#[source]`, `#[from]` or `#[error(transparent)]`.
 ///
+/// Do not pass it to anyhow's `.context(…)`. It is only text there, so the message is retried.
+///
 /// # Examples
 /// ```
 /// use oncebox::consumer::{HandlerError, Permanent};
