@@ -26,6 +26,9 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
     /// The handlers run, and what they return is compared with the stored items. [`Verdict::Applied`] means that the
     /// consumer has not applied the event yet. Conditions that a handler sets are not evaluated, because only DynamoDB
     /// can do that. If a table cannot be read, the verdict is [`Verdict::Transient`].
+    ///
+    /// Effects without an inbox row need `dynamodb:GetItem` on their tables. A message with several events gets the
+    /// verdict of a failed event, if there is one.
     pub async fn dry_run(&self, bodies: impl IntoIterator<Item = &str>, deadline: Deadline) -> Vec<Verdict> {
         let records: Vec<Record<'_>> = bodies.into_iter().map(|body| Record::from_text(body.into())).collect();
         self.database().reporting(self.dry_run_records(&records, deadline)).await.into_iter().map(of_message).collect()

@@ -1,4 +1,19 @@
 //! Answers the requests that the command-line tool sends to the function instead of a batch.
+//!
+//! `{"dry_run": ["MESSAGE BODY", …]}` returns the verdict that each message would have:
+//!
+//! `{"dry_run": [{"verdict": "applied"}, {"verdict": "too_old", "error": "…"}]}`
+//!
+//! For a decoder that reads message attributes, the request has SQS records instead of bodies. The answer for a message
+//! with several events also has `events`, with the count of each verdict. If the consumer runs out of time, the tool
+//! invokes it again with fewer events.
+//!
+//! With `"decode_only": true`, no handler runs. The response `{"decoded": [[…]]}` lists the events of each message,
+//! with `null` for an invalid one. Before `oncebox erase` cuts an event out of a message, it confirms with this request
+//! that the other events are unchanged.
+//!
+//! `{"Records": [], "list_handlers": true}` returns `handlers` and `ignored`, which list event types, and
+//! `has_decoders`.
 
 use std::collections::BTreeMap;
 
