@@ -4,6 +4,9 @@
 //! handler runs, the first copy writes its key into an inbox row whose own key is the id that the service gave the event.
 //! Later copies find that row, and continue under the first key. The row applies nothing, so a crash after it is harmless.
 //!
+//! A second key in every transaction would instead double the rows of inbox and pending calls, and `Insert` has room
+//! for only one key.
+//!
 //! A later copy also leaves an inbox row under its own key, by which an earlier release recognises it after a rollback. This
 //! release looks past such a *pointer*, because a restore can have lost the event.
 
