@@ -172,6 +172,12 @@ impl Outbox {
 
     /// Sets the Region that writes. Global tables need it, because each Region's stream contains the rows of all
     /// Regions.
+    ///
+    /// Only the writing Region then publishes an event or fires a timer. Global tables still have these limits:
+    /// * If another Region cancels a timer, the timer can fire until the cancellation has been replicated.
+    /// * A transaction is atomic only in its own Region, so process a queue's events in one Region only.
+    /// * After a failover, an event can be applied again if its inbox row was not yet replicated.
+    /// * Tables with strong consistency between Regions have no transactions, so you cannot use them.
     #[must_use]
     pub fn region(mut self, region: impl Into<Arc<str>>) -> Self {
         self.region = Some(region.into());
