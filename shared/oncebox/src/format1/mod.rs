@@ -4,6 +4,9 @@
 //! therefore. The tables stay in use with their keys, which also lets both versions run side by side: they compete for
 //! the same inbox row.
 //!
+//! Each instance of a function needs up to two more requests per old table for its first commits, and then logs that
+//! the table has format 1. Each commit to such an inbox also needs one read.
+//!
 //! | Stored | Format 1 | Handled by |
 //! |---|---|---|
 //! | inbox, pending calls | `pk` is the event's key and `sk` the consumer | `store`, which translates requests |

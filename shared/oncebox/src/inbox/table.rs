@@ -94,6 +94,9 @@ impl InboxTable {
     ///
     /// It can be this table, if you name its sort key only after it was in use. Deployments with and without the name can
     /// then run side by side.
+    ///
+    /// Without this call, a consumer of a table with the keys `pk` and `sk` only reads the row of the other layout
+    /// before each commit. That read is not atomic, and the consumer's role must allow `GetItem` for that row.
     pub fn replacing_format_1(self, old_table: impl Into<Arc<str>>) -> Self {
         Self { replaces: Some(old_table.into()), ..self }
     }
