@@ -355,6 +355,15 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     ///   needs a kept event and `dynamodb:GetItem` on your table.
     /// * `oncebox status` can show an error for 17 minutes after its event was applied.
     /// * After a restore, the consumer gets every kept event that its items lack.
+    ///
+    /// Such a redo has no receipts, so it has these limits:
+    /// * The events run with the present time, in the order in which they occurred. Their values are not compared.
+    /// * A `Change` emits its events again, with their first ids. If it comes from the queue, it also changes its
+    ///   timers again.
+    /// * An item that other code deletes or replaces forgets its events, so each `oncebox replay --restore` applies
+    ///   them again.
+    /// * Without any inbox, only the item of a `Change` can remember `--done`. That item must exist, and the handler
+    ///   must not fail.
     pub fn remember_in_items_only(mut self) -> Self {
         self.inner.processor.committer.items_only = true;
         self
