@@ -139,6 +139,9 @@ impl HttpCall {
 
     /// Sets the timeout of one attempt (default: 10 s, at least 3 s). The deadline of the invocation can shorten it, but a
     /// call without a key then rather waits for the beginning of another invocation.
+    ///
+    /// No call starts in the last 4 seconds of an invocation, and earlier messages of a batch use up its time. For
+    /// calls without a key, give the function three times this timeout.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.plan.set_timeout(timeout);
         self
