@@ -44,6 +44,13 @@ pub struct Upsert(VersionedWrite);
 /// * An event in quarantine leaves a gap, so later events wait and go to quarantine too. Redrive them in order.
 /// * Before you change an existing handler to this effect, write the last applied sequence into each item's version.
 ///
+/// If you discard an event, the later events wait until you set the item's version to the sequence of the discarded
+/// event.
+///
+/// On a FIFO queue, use a batch size of 10. A late event can overtake the events that wait for it only if they are in
+/// the same batch. If the waiting events fill the whole batch, the consumer quarantines them after 10 minutes, so
+/// that the missing event can arrive. Redrive them afterwards.
+///
 /// # Examples
 /// ```
 /// # use aws_sdk_dynamodb::types::AttributeValue;

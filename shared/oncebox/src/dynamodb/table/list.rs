@@ -159,6 +159,8 @@ impl List {
     /// Continues after the page whose [`next`](ListPage::next) is `token`. `None` and an empty token select the first page.
     ///
     /// If the range has moved past the token, as one of times does, the page begins with the range.
+    ///
+    /// A damaged token, or a token of another list, is a permanent error, which a router answers with status 400.
     pub fn after(self, token: Option<impl AsRef<str>>) -> Self {
         let token = token.map(|token| token.as_ref().trim().to_owned());
         Self { token: token.filter(|token| !token.is_empty()), ..self }
