@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
 
-use super::commit::{FIRST_WRITE, PendingCommit};
+use super::commit::{FIRST_WRITE, INBOX_ROW, PendingCommit};
 use super::lanes::Id;
 use crate::dynamodb::Intent;
 use crate::dynamodb::guard::{Copies, Seen, View};
@@ -186,6 +186,16 @@ impl Group {
             });
         }
         Some(actions)
+    }
+
+    /// Writes a time into the inbox row of each member. Only a restore reads it.
+    pub(super) fn set_times(&self, actions: &mut [TransactWriteItem], times: &[i64]) {
+        for ((member, positions), time) in self.members.iter().zip(self.positions()).zip(times) {
+            let row = positions.get(INBOX_ROW).and_then(|position| actions.get_mut(*position));
+            if let (Some(row), Some(set_time)) = (row, member.commit.set_time) {
+                set_time(row, *time);
+            }
+        }
     }
 
     /// Returns for each member the positions of its actions in the transaction. A refused one has none.

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 use aws_sdk_dynamodb::types::{Put, Update};
 
-use super::commit::INBOX_ROW;
 use super::explain::Failure;
+use super::group::Group;
 use super::state::ClosedGroup;
 use crate::dynamodb::attempts::{FEW_REFUSALS, FailedWrite, Limit};
 use crate::dynamodb::{Database, WriteError};
@@ -41,10 +41,10 @@ impl Writer {
         self.conflicts.fetch_add(usize::from(is_conflict), Ordering::Relaxed);
     }
 
-    /// Returns times after `now` and after all earlier ones, which keep the order of a group's members.
-    fn next_times(&self, members: usize, now: i64) -> Vec<i64> {
-        self.last_time.fetch_max(now, Ordering::Relaxed);
-        (0..members).map(|_| self.last_time.fetch_add(1, Ordering::Relaxed) + 1).collect()
+    /// Returns a time for each member. They are later than all earlier ones, and keep the order of the group.
+    fn next_times(&self, group: &Group) -> Vec<i64> {
+        self.last_time.fetch_max(self.database.now().as_microsecond(), Ordering::Relaxed);
+        group.members.iter().map(|_| self.last_time.fetch_add(1, Ordering::Relaxed) + 1).collect()
     }
 
     /// Sends the transaction of a group. While its outcome is unknown, every attempt has the same actions and the same token.
@@ -58,31 +58,29 @@ impl Writer {
         let database = &self.database;
         // Other actions need another token, which must outlive the attempts.
         let tokens: [OnceLock<String>; FEW_REFUSALS as usize] = Default::default();
-        let (mut unused, mut token, mut times) = (tokens.iter(), "", Vec::new());
+        let (mut unused, mut token, mut times) = (tokens.iter(), "", None);
         let (mut attempts, mut sent_at) = (database.attempts(deadline), None);
         // Only for the assertion: the first attempt whose outcome is unknown.
         let mut in_doubt = None;
         loop {
+            // Build the actions, with a new token if no earlier attempt can have committed.
             if attempts.wrote_nothing()
                 && let Some(next) = unused.next()
             {
                 if *is_delayed || !token.is_empty() {
-                    times = self.next_times(group.members.len(), database.now().as_microsecond());
+                    times = Some(self.next_times(group));
                 }
                 (token, sent_at) = (next.get_or_init(|| database.new_id().to_string()).as_str(), None);
             }
             let mut actions = group.actions().ok_or(Failure::TooLarge)?;
-            if !times.is_empty() {
-                for ((member, positions), time) in group.members.iter().zip(group.positions()).zip(&times) {
-                    let row = positions.get(INBOX_ROW).and_then(|position| actions.get_mut(*position));
-                    if let (Some(row), Some(set_time)) = (row, member.commit.set_time) {
-                        set_time(row, *time);
-                    }
-                }
+            if let Some(times) = &times {
+                group.set_times(&mut actions, times);
             }
             for restart in group.members.iter().filter_map(|member| member.commit.restart_timers.as_ref()) {
                 restart(&mut actions, *sent_at.get_or_insert_with(|| database.now()));
             }
+
+            // Call TransactWriteItems.
             let count = actions.len();
             let attempt = cfg!(debug_assertions).then(|| (token, actions.clone()));
             debug_assert!(
@@ -93,6 +91,8 @@ impl Writer {
                 return Ok(());
             };
             in_doubt = in_doubt.or(attempt.filter(|_| matches!(error, WriteError::OutcomeUnknown { .. })));
+
+            // Leave a busy item to the planner, and retry other failures here.
             self.count_conflict(!error.conflicts().is_empty());
             // Cancelled transactions use up the capacity of a busy item too.
             let positions = if *is_busy { error.conflicts_and_throttles() } else { error.conflicts() };
