@@ -16,8 +16,8 @@ mod view;
 mod watch;
 
 pub(crate) use condition::{Guard, updated_names};
-pub(crate) use run::{Copies, ItemCopy, KeyNames, Run, SameItemReads};
+pub(crate) use run::{Copies, ItemCopy, KeyNames, Run, SameItemReads, Sources};
 pub(crate) use seen::{Seen, Sighting};
 pub(crate) use setting::Guards;
 pub(crate) use view::View;
-pub(crate) use watch::{Sources, note_request};
+pub(crate) use watch::note_request;

@@ -21,12 +21,30 @@ type PendingCopy = BoxFuture<'static, Result<ItemCopy, Arc<StoreError>>>;
 /// One run of a handler. After its [`end`](Self::end), it only reads, because a program can keep its `Reads`.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Run")]
-pub(crate) struct Run(Arc<Mutex<Option<RunState>>>);
+pub(crate) struct Run(pub(super) Arc<Mutex<RunState>>);
 
-struct RunState {
+#[derive(Default)]
+pub(super) struct RunState {
+    /// `None` after the end.
+    open: Option<OpenRun>,
+    pub(super) open_reads: usize,
+    pub(super) sources: Sources,
+}
+
+struct OpenRun {
     seen: Seen,
     copies: Copies,
     reads: SameItemReads,
+}
+
+/// From where one run of a handler can have got data.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sources {
+    /// Only from its event and its `Reads`.
+    #[default]
+    Known,
+    /// It has sent another request, or has waited for something else.
+    Unknown,
 }
 
 /// What a query knows about the key of its table.
@@ -58,30 +76,27 @@ impl Default for Run {
 
 impl Run {
     pub(crate) fn new(copies: Copies, reads: SameItemReads) -> Self {
-        Self(Arc::new(Mutex::new(Some(RunState { seen: Seen::default(), copies, reads }))))
+        let open = Some(OpenRun { seen: Seen::default(), copies, reads });
+        Self(Arc::new(Mutex::new(RunState { open, ..RunState::default() })))
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        lock(&self.0).is_some()
-    }
-
-    pub(super) fn is(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
+        lock(&self.0).open.is_some()
     }
 
     /// Ends the run, and returns what it has read.
     pub(crate) fn end(&self) -> Seen {
-        lock(&self.0).take().map(|state| state.seen).unwrap_or_default()
+        lock(&self.0).open.take().map(|state| state.seen).unwrap_or_default()
     }
 
     /// Returns what the run has read since the last call, and lets it go on.
     pub(crate) fn take(&self) -> Seen {
-        lock(&self.0).as_mut().map(|state| std::mem::take(&mut state.seen)).unwrap_or_default()
+        lock(&self.0).open.as_mut().map(|state| std::mem::take(&mut state.seen)).unwrap_or_default()
     }
 
     /// Replaces what the run has read.
     pub(crate) fn put_back(&self, seen: Seen) {
-        if let Some(state) = &mut *lock(&self.0) {
+        if let Some(state) = &mut lock(&self.0).open {
             state.seen = seen;
         }
     }
@@ -98,7 +113,7 @@ impl Run {
         F: Future<Output = Result<Option<Item>, StoreError>> + Send + 'static,
     {
         let id = ItemId::new(table, &key);
-        let source = lock(&self.0).as_ref().map(|state| state.copies.get(&id).cloned().ok_or(state.reads.clone()));
+        let source = lock(&self.0).open.as_ref().map(|state| state.copies.get(&id).cloned().ok_or(state.reads.clone()));
         let item = match source {
             Some(Ok(copy)) => copy,
             Some(Err(reads)) => {
@@ -107,7 +122,7 @@ impl Run {
             }
             None => return Ok(read(key).await?),
         };
-        if let Some(state) = &mut *lock(&self.0) {
+        if let Some(state) = &mut lock(&self.0).open {
             let sighting = Sighting { table: table.to_owned(), key, id: Some(id), item: item.clone(), view };
             state.seen.sightings.push(sighting);
         }
@@ -116,7 +131,7 @@ impl Run {
 
     /// Remembers a query of an index, whose items can be old or lack attributes.
     pub(crate) fn remember_index(&self, table: &str) {
-        if let Some(RunState { seen, .. }) = &mut *lock(&self.0) {
+        if let Some(OpenRun { seen, .. }) = &mut lock(&self.0).open {
             seen.queried.push(table.to_owned());
         }
     }
@@ -124,7 +139,7 @@ impl Run {
     /// Remembers a query and its items.
     pub(crate) fn remember(&self, keys: KeyNames<'_>, items: &[Item], view: View) {
         let KeyNames { table, is_whole, .. } = keys;
-        let Some(RunState { seen, .. }) = &mut *lock(&self.0) else { return };
+        let Some(OpenRun { seen, .. }) = &mut lock(&self.0).open else { return };
         seen.queried.push(table.to_owned());
         for item in items {
             let key = keys.key_of(item);

@@ -8,48 +8,26 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use super::Run;
+use super::{Run, Sources};
 use crate::sync::lock;
 
 tokio::task_local! {
     /// Set while a handler is polled, and `None` inside of its own reads.
-    static WATCH: Option<Arc<Watch>>;
-}
-
-/// From where one run of a handler can have got data.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sources {
-    /// Only from its event and its `Reads`.
-    #[default]
-    Known,
-    /// It has sent another request, or has waited for something else.
-    Unknown,
-}
-
-struct Watch {
-    run: Run,
-    state: Mutex<WatchState>,
-}
-
-#[derive(Default)]
-struct WatchState {
-    open_reads: usize,
-    sources: Sources,
+    static WATCH: Option<Run>;
 }
 
 /// Counts a read as open until it ends or is cancelled.
-struct OpenRead(Arc<Watch>);
+struct OpenRead<'a>(&'a Run);
 
 impl Run {
     /// Runs the handler of this run, and also returns what it has used.
     pub(crate) async fn watch<F: Future>(self, handler: F) -> (F::Output, Sources) {
-        let watch = Arc::new(Watch { run: self, state: Mutex::default() });
-        let mut handler = pin!(WATCH.scope(Some(Arc::clone(&watch)), handler));
+        let mut handler = pin!(WATCH.scope(Some(self.clone()), handler));
         poll_fn(|context| {
             let poll = handler.as_mut().poll(context);
-            let mut state = lock(&watch.state);
+            let mut state = lock(&self.0);
             if poll.is_pending() && state.open_reads == 0 {
                 state.sources = Sources::Unknown;
             }
@@ -61,21 +39,23 @@ impl Run {
     /// Sends a read that this run remembers.
     pub(crate) async fn own_read<F: Future>(&self, read: F) -> F::Output {
         // `Outbox::run` inside of a handler has a run of its own, of which the planner knows nothing.
-        let watch = WATCH.try_with(|watch| watch.clone().filter(|watch| watch.run.is(self))).ok().flatten();
-        let Some(watch) = watch else { return read.await };
-        lock(&watch.state).open_reads += 1;
-        let _open = OpenRead(watch);
+        let is_watched = WATCH.try_with(|run| run.as_ref().is_some_and(|run| Arc::ptr_eq(&run.0, &self.0)));
+        if is_watched != Ok(true) {
+            return read.await;
+        }
+        lock(&self.0).open_reads += 1;
+        let _open = OpenRead(self);
         WATCH.scope(None, read).await
     }
 }
 
-impl Drop for OpenRead {
+impl Drop for OpenRead<'_> {
     fn drop(&mut self) {
-        lock(&self.0.state).open_reads -= 1;
+        lock(&self.0.0).open_reads -= 1;
     }
 }
 
 /// Notes a request to DynamoDB, if a handler sends it without its `Reads`.
 pub(crate) fn note_request() {
-    _ = WATCH.try_with(|watch| watch.iter().for_each(|watch| lock(&watch.state).sources = Sources::Unknown));
+    _ = WATCH.try_with(|run| run.iter().for_each(|run| lock(&run.0).sources = Sources::Unknown));
 }
