@@ -121,8 +121,8 @@ impl Pace {
     }
 
     /// Returns when the last pause of these lanes ends and which lane has it, or `None` if all can be written now.
-    pub(super) fn pause(&self, lanes: &[Lane], now: Instant) -> Option<(Instant, Lane)> {
-        let pauses = lanes.iter().filter_map(|lane| Some((self.busy.get(lane)?.next_attempt, *lane)));
+    pub(super) fn pause(&self, lanes: impl IntoIterator<Item = Lane>, now: Instant) -> Option<(Instant, Lane)> {
+        let pauses = lanes.into_iter().filter_map(|lane| Some((self.busy.get(&lane)?.next_attempt, lane)));
         pauses.filter(|(end, _)| *end > now).max_by_key(|(end, _)| *end)
     }
 

@@ -106,7 +106,7 @@ impl Planner {
         // The group waits for no lane, so that no two groups wait for each other.
         let is_free = |lane: &Lane| match self.lanes.get(*lane).holder {
             Some(holder) => holder == *leader,
-            None => pace.pause(&[*lane], now).is_none(),
+            None => pace.pause([*lane], now).is_none(),
         };
         if !commit.lanes.iter().all(is_free) {
             return Err(Misfit::Skipped);

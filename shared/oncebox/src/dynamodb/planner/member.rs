@@ -139,9 +139,9 @@ impl Member {
     }
 
     /// Returns the lanes whose pauses it waits for.
-    pub(super) fn paced_lanes(&self, lanes: &[Lane]) -> Vec<Lane> {
+    pub(super) fn paced_lanes(&self, lanes: &[Lane]) -> impl Iterator<Item = Lane> {
         let losers = lanes.iter().filter(|_| self.has_lost() && self.is_slow()).map(|lane| lane.of_losers());
-        lanes.iter().copied().chain(losers).collect()
+        lanes.iter().copied().chain(losers)
     }
 
     /// Lets it go on with committed items.

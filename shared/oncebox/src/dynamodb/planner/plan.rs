@@ -92,7 +92,7 @@ impl Planner {
         let held = lanes.iter().copied().find(|lane| self.lanes.get(*lane).holder.is_some_and(|other| other != id));
         let Some(member) = self.members.get(&id) else { return false };
         // The response to the holder's transaction can still change the pause.
-        let pause = pace.pause(&member.paced_lanes(lanes), now).filter(|_| held.is_none());
+        let pause = pace.pause(member.paced_lanes(lanes), now).filter(|_| held.is_none());
         let Some(lane) = held.or(pause.map(|(_, lane)| lane)) else { return true };
         let since = *self.lanes.get_mut(lane).busy_since.get_or_insert(now);
         let gives_up = match pause {
