@@ -1,3 +1,4 @@
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -47,15 +48,15 @@ impl OrderedGroup<'_> {
     /// Sorts the events of one aggregate by their sequence. The relay can publish two events of one transaction in the
     /// wrong order, because DynamoDB can write their stream records in any order.
     fn sort(&mut self) {
-        let aggregate = |entry: &BatchEntry<'_>| {
+        let mut aggregates = self.entries.iter().map(|entry| {
             let event = entry.event()?;
             // Events that name no entity can have unrelated counters, and several producers share one only if they also name
             // the entity's type.
-            let source = event.aggregate_type.is_empty().then(|| event.source.clone());
-            (!event.aggregate_id.is_empty()).then(|| (source, event.aggregate_type.clone(), event.aggregate_id.clone()))
-        };
-        let first = self.entries.first().and_then(aggregate);
-        if first.is_some() && self.entries.iter().all(|entry| aggregate(entry) == first) {
+            let source = event.aggregate_type.is_empty().then_some(&event.source);
+            (!event.aggregate_id.is_empty()).then_some((source, &event.aggregate_type, &event.aggregate_id))
+        });
+        let first = aggregates.next().flatten();
+        if first.is_some() && aggregates.all(|aggregate| aggregate == first) {
             self.entries = in_sequence(std::mem::take(&mut self.entries), Arrival::InOrder, |entry| {
                 let event = entry.event()?;
                 Some(Numbered { sequence: event.sequence?, time: event.occurred_at().ok().flatten() })
@@ -71,13 +72,13 @@ pub(super) fn ordered_groups<'a>(
     events: impl Fn(&Record<'_>) -> Events,
 ) -> Vec<OrderedGroup<'a>> {
     let mut groups: Vec<OrderedGroup<'a>> = Vec::with_capacity(records.len());
-    let mut group_of: HashMap<String, usize> = HashMap::with_capacity(records.len());
+    let mut group_of: HashMap<Cow<'_, str>, usize> = HashMap::with_capacity(records.len());
     for (index, record) in records.iter().enumerate() {
         let entry = BatchEntry { index, record, events: events(record), is_follower: false };
         let fifo_group = record.fifo_group();
         let key = match (fifo_group, entry.events.first()) {
-            (Some(group), _) => Some(group.to_owned()),
-            (None, Some(Ok(event))) => Some(event.key()),
+            (Some(group), _) => Some(Cow::Borrowed(group)),
+            (None, Some(Ok(event))) => Some(Cow::Owned(event.key())),
             (None, _) => None,
         };
         let next = groups.len();
