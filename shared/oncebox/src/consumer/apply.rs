@@ -103,7 +103,7 @@ impl Processor {
         {
             return Err(verdict);
         }
-        handler.prepare(event, delivery.handler_time(), delivery.receive_count).map_err(malformed)
+        handler.prepare(delivery).map_err(malformed)
     }
 
     /// Returns the verdict of an event whose inbox row may have expired.

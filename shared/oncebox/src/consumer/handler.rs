@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use futures::TryFutureExt;
 use futures::future::{BoxFuture, Either};
-use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use crate::effect::error::{HandlerError, IntoHandlerError};
 use crate::effect::{Change, ConditionalEffect, Effects, Insert, Reads, Upsert, UpsertNext};
-use crate::event::{Envelope, Malformed, Message, shape};
+use crate::engine::Delivery;
+use crate::event::{Malformed, Message, shape};
 #[cfg(feature = "http")]
 use {super::calls::Call, crate::call::ClientCall, crate::http::HttpCall};
 
@@ -344,12 +344,7 @@ pub(super) trait AnyHandler: Send + Sync {
     fn accepts(&self, data: &RawValue) -> bool;
 
     /// Parses the event's data, or returns [`Malformed`] if it does not have the shape of the handler's event type.
-    fn prepare(
-        &self,
-        event: &Arc<Envelope>,
-        now: Timestamp,
-        receive_count: u32,
-    ) -> Result<Box<dyn PreparedHandler + '_>, Malformed>;
+    fn prepare(&self, delivery: &Delivery<'_>) -> Result<Box<dyn PreparedHandler + '_>, Malformed>;
 }
 
 /// A handler with its event, which can run more than once.
@@ -390,14 +385,9 @@ where
         serde_json::from_str::<E>(data.get()).is_ok()
     }
 
-    fn prepare(
-        &self,
-        event: &Arc<Envelope>,
-        now: Timestamp,
-        receive_count: u32,
-    ) -> Result<Box<dyn PreparedHandler + '_>, Malformed> {
-        let data: E = shape::parse(event)?;
-        let message = Message::new(data, Arc::clone(event), now, receive_count);
+    fn prepare(&self, delivery: &Delivery<'_>) -> Result<Box<dyn PreparedHandler + '_>, Malformed> {
+        let data: E = shape::parse(delivery.event)?;
+        let message = Message::new(data, Arc::clone(delivery.event), delivery.handler_time(), delivery.receive_count);
         Ok(Box::new(TypedEvent { typed: self, message }))
     }
 }
