@@ -176,10 +176,7 @@ impl InboxKey {
     #[must_use]
     pub fn explain(&self, error: &WriteError, index: usize) -> TransactionFailure {
         // An existing key decides, whatever stopped the other actions.
-        match error.reasons().get(index) {
-            Some(inbox) if inbox.code == CancelCode::ConditionalCheckFailed => self.compare(inbox.item.as_ref()),
-            _ => TransactionFailure::new(error),
-        }
+        if error.condition_failed(index) { self.compare(error.item(index)) } else { TransactionFailure::new(error) }
     }
 
     /// Compares a stored row with this event: a duplicate, or another event with the same id.
