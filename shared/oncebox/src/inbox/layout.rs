@@ -110,7 +110,8 @@ impl Rows {
             is_ours(&put.table_name, put.condition_expression().unwrap_or_default()) && self.is_inbox_row(&put.item)
         })?;
         let is_key = |name: &String| **name == *self.partition_key || Some(name.as_str()) == self.sort_key.as_deref();
-        let plain_key: Item = put.item.clone().into_iter().filter(|(name, _)| is_key(name)).collect();
+        let key = put.item.iter().filter(|(name, _)| is_key(name));
+        let plain_key: Item = key.map(|(name, value)| (name.clone(), value.clone())).collect();
         self.convert(&mut put.item);
         if self.layout == InboxLayout::Both {
             let mut other = put.clone();
