@@ -37,11 +37,8 @@ impl Reads {
             self.source(list.is_index()),
         );
         if let Some(run) = self.open_run() {
-            if list.is_index() {
-                run.remember_index(keys.table);
-            } else {
-                run.remember(keys, &items, View::of::<T>());
-            }
+            // The items of an index can be old or lack attributes.
+            run.remember(keys, if list.is_index() { &[] } else { &items }, view);
         }
         Ok(ListPage { items: items.into_iter().map(|item| list.convert(item)).collect::<Result<_, _>>()?, next })
     }

@@ -129,13 +129,6 @@ impl Run {
         Ok(item.map(Arc::unwrap_or_clone))
     }
 
-    /// Remembers a query of an index, whose items can be old or lack attributes.
-    pub(crate) fn remember_index(&self, table: &str) {
-        if let Some(OpenRun { seen, .. }) = &mut lock(&self.0).open {
-            seen.queried.push(table.to_owned());
-        }
-    }
-
     /// Remembers a query and its items.
     pub(crate) fn remember(&self, keys: KeyNames<'_>, items: &[Item], view: View) {
         let KeyNames { table, is_whole, .. } = keys;
