@@ -69,11 +69,7 @@ pub(super) enum Room {
 pub(crate) struct MeasuredItems(#[debug(skip)] Mutex<HashMap<[u8; 16], Room>>);
 
 impl AppliedIds {
-    pub(crate) fn new(
-        Writer { consumer, event, restore_mark, .. }: Writer<'_>,
-        now: Timestamp,
-        window: Duration,
-    ) -> Self {
+    pub(crate) fn new(Writer { consumer, event, now, restore_mark }: Writer<'_>, window: Duration) -> Self {
         let (key, occurred_at) = (event.key(), event.occurred_at().ok().flatten());
         let id = Blob::new(short_hash([&key, &event.aggregate_type, &event.aggregate_id]));
         let copy = match Blob::new(short_hash([&key, "", ""])) {

@@ -272,8 +272,6 @@ impl ConditionalEffect for ChangeOnce {
 mod tests {
     use std::time::Duration;
 
-    use jiff::Timestamp;
-
     use super::*;
     use crate::effect::samples;
 
@@ -286,7 +284,7 @@ mod tests {
             OnConditionFailed::Rerun,
         );
         let event = samples::event("a", "{}");
-        let ids = AppliedIds::new(samples::billing(&event), Timestamp::UNIX_EPOCH, Duration::ZERO);
+        let ids = AppliedIds::new(samples::billing(&event), Duration::ZERO);
         let update = change.remember(ids, &Arc::default()).update().unwrap();
         let values = update.expression_attribute_values().unwrap();
         // Those of the condition, the amount, the room, the event's id twice, and two for the counter.

@@ -83,7 +83,7 @@ impl Committer {
 
     /// Adds to a change what its item needs to recognise the event.
     pub(crate) fn remember(&self, change: Change, delivery: &Delivery<'_>) -> ChangeOnce {
-        let ids = AppliedIds::new(self.writer(delivery), delivery.now, self.inbox_window);
+        let ids = AppliedIds::new(self.writer(delivery), self.inbox_window);
         let ids = if self.writes_inbox_rows() { ids } else { ids.without_inbox_row(delivery.event) };
         change.remember(ids, &self.measured_items)
     }
