@@ -264,7 +264,11 @@ impl ConditionalEffect for ChangeOnce {
         let written = |name: &str| self.change.item.value(name);
         Orderings::parse(expression, |token| token.strip_prefix('#'), value_of, written)
             .check(&self.change.item.table, existing);
-        Existing::from(on_false)
+        match on_false {
+            OnConditionFailed::Rerun => Existing::Changed,
+            OnConditionFailed::Permanent(reason) => Existing::Permanent(reason.clone()),
+            OnConditionFailed::Stale => Existing::Newer,
+        }
     }
 }
 

@@ -2,7 +2,6 @@ use std::fmt::Debug;
 
 use jiff::Timestamp;
 
-use super::OnConditionFailed;
 use crate::dynamodb::attributes::Attributes;
 use crate::dynamodb::{Checksum, ConditionalWrite, Footprint, Item};
 use crate::event::Envelope;
@@ -89,16 +88,6 @@ pub(crate) struct Gap {
     pub(crate) missing: u64,
     /// When the last event was applied, if the item says so.
     pub(crate) advanced_at: Option<Timestamp>,
-}
-
-impl From<&OnConditionFailed> for Existing {
-    fn from(meaning: &OnConditionFailed) -> Self {
-        match meaning {
-            OnConditionFailed::Rerun => Self::Changed,
-            OnConditionFailed::Permanent(reason) => Self::Permanent(reason.clone()),
-            OnConditionFailed::Stale => Self::Newer,
-        }
-    }
 }
 
 #[cfg(test)]
