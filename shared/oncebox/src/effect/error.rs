@@ -24,6 +24,8 @@ use crate::telemetry::redacted_message;
 /// assert!(check(0).is_err_and(|error| error.is_permanent()));
 /// ```
 // It does not implement `Error`, because the conversion from any error would then overlap with the one from itself.
+#[derive(derive_more::Debug)]
+#[debug("HandlerError({}: {reason})", if self.permanent { "permanent" } else { "transient" })]
 pub struct HandlerError {
     pub(crate) permanent: bool,
     pub(crate) reason: String,
@@ -112,13 +114,6 @@ impl From<HandlerError> for anyhow::Error {
 impl fmt::Display for HandlerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.reason)
-    }
-}
-
-impl fmt::Debug for HandlerError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kind = if self.permanent { "permanent" } else { "transient" };
-        write!(f, "HandlerError({kind}: {self})")
     }
 }
 

@@ -1,11 +1,12 @@
 //! Asks a type which attributes of an item it reads.
 
-use std::fmt::{self, Display};
+use std::fmt::Display;
 
 use serde::de::{DeserializeOwned, Deserializer, Error, Visitor};
 
 /// The attributes that a handler could see.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("{self:?}")]
 pub(crate) enum View {
     /// The name of a struct and its fields, under the names and aliases that serde uses.
     Fields(&'static str, &'static [&'static str]),
@@ -62,14 +63,6 @@ impl<'de> Deserializer<'de> for Question {
         tuple_struct map enum identifier
     }
 }
-
-impl Display for View {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self, formatter)
-    }
-}
-
-impl std::error::Error for View {}
 
 impl Error for View {
     fn custom<T: Display>(_: T) -> Self {
