@@ -7,7 +7,7 @@ use aws_sdk_dynamodb::types::{AttributeValue, ReturnValuesOnConditionCheckFailur
 use crate::dynamodb::Item;
 use crate::dynamodb::item_id::is_equal;
 use crate::dynamodb::limits::value_bytes;
-use crate::dynamodb::tokens::{condition_fits, is_word};
+use crate::dynamodb::tokens::{clause_of, condition_fits, is_word};
 
 /// What must be true of an item before a write.
 #[derive(Clone)]
@@ -141,7 +141,7 @@ pub(crate) fn updated_names(update: &Update) -> Vec<&str> {
     let (mut names, mut is_nested) = (Vec::new(), false);
     for piece in update.update_expression.split_inclusive(|char| !is_word(char)) {
         let word = piece.trim_end_matches(|char| !is_word(char));
-        let is_clause = ["set", "add", "remove", "delete"].iter().any(|clause| word.eq_ignore_ascii_case(clause));
+        let is_clause = clause_of(word).is_some();
         if !is_nested && word.starts_with('#') {
             names.extend(update.expression_attribute_names().and_then(|names| names.get(word)).map(String::as_str));
         } else if !is_nested && word.starts_with(char::is_alphabetic) && !is_clause && !piece.ends_with('(') {
