@@ -24,7 +24,7 @@ use hyper_util::client::legacy::Error as HttpError;
 
 use super::attributes::{number, string};
 use super::shared_reads::SharedReads;
-use super::store::{DUE_AT, DUE_INDEX, DUE_SHARD, PAGE_SIZE};
+use super::store::{DUE_AT, DUE_INDEX, DUE_SHARD, PAGE_SIZE, PageRead};
 use super::write_headers::WriteHeaders;
 use super::{CancelCode, CancelReason, Item, Page, Query, SentWrite, Store, StoreError, WriteError};
 
@@ -51,17 +51,13 @@ impl DynamoStore {
 }
 
 impl Store for DynamoStore {
-    fn transact<'a>(
-        &'a self,
-        actions: Vec<TransactWriteItem>,
-        token: &'a str,
-    ) -> BoxFuture<'a, Result<(), WriteError>> {
+    fn transact<'a>(&'a self, actions: Vec<TransactWriteItem>, token: &'a str) -> SentWrite<'a> {
         let request = self.without_retries.transact_write_items();
         let request = request.set_transact_items(Some(actions)).client_request_token(token);
         send_write(request.send().map_err(|error| explain(error, WriteError::from)))
     }
 
-    fn put(&self, put: Put) -> BoxFuture<'_, Result<(), WriteError>> {
+    fn put(&self, put: Put) -> SentWrite<'_> {
         let request = self
             .without_retries
             .put_item()
@@ -77,7 +73,7 @@ impl Store for DynamoStore {
         }))
     }
 
-    fn update(&self, update: Update) -> BoxFuture<'_, Result<(), WriteError>> {
+    fn update(&self, update: Update) -> SentWrite<'_> {
         let request = self
             .without_retries
             .update_item()
@@ -109,12 +105,7 @@ impl Store for DynamoStore {
         })
     }
 
-    fn scan<'a>(
-        &'a self,
-        table: &'a str,
-        index: Option<&'a str>,
-        start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+    fn scan<'a>(&'a self, table: &'a str, index: Option<&'a str>, start: Option<Item>) -> PageRead<'a> {
         let request = self
             .client
             .scan()
@@ -126,7 +117,7 @@ impl Store for DynamoStore {
         Box::pin(send_scan(request))
     }
 
-    fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
+    fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> PageRead<'a> {
         self.query_prefix(query, "", "", start)
     }
 
@@ -136,7 +127,7 @@ impl Store for DynamoStore {
         sort_key: &'a str,
         prefix: &'a str,
         start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+    ) -> PageRead<'a> {
         let mut request = self
             .client
             .query()
@@ -157,13 +148,7 @@ impl Store for DynamoStore {
         Box::pin(send_query(request))
     }
 
-    fn query_due<'a>(
-        &'a self,
-        table: &'a str,
-        shard: u8,
-        until: i64,
-        start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+    fn query_due<'a>(&'a self, table: &'a str, shard: u8, until: i64, start: Option<Item>) -> PageRead<'a> {
         let request = self
             .client
             .query()
@@ -177,7 +162,7 @@ impl Store for DynamoStore {
         Box::pin(send_query(request))
     }
 
-    fn list(&self, request: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
+    fn list(&self, request: QueryInput) -> PageRead<'_> {
         let table = request.table_name.unwrap_or_default();
         if request.key_condition_expression.is_none() {
             let scan = self

@@ -7,7 +7,8 @@ use aws_sdk_dynamodb::operation::query::QueryInput;
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
 use futures::future::BoxFuture;
 
-use super::{Item, Page, Query, SentWrite, Store, StoreError};
+use super::store::PageRead;
+use super::{Item, Query, SentWrite, Store, StoreError};
 
 /// Converts transactions and reads of one item, and perhaps more. All other requests go to the inner store unchanged.
 pub(crate) trait Layer: Debug + Send + Sync + 'static {
@@ -43,16 +44,11 @@ impl<L: Layer> Store for Layered<L> {
         self.0.inner().put(put)
     }
 
-    fn scan<'a>(
-        &'a self,
-        table: &'a str,
-        index: Option<&'a str>,
-        start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+    fn scan<'a>(&'a self, table: &'a str, index: Option<&'a str>, start: Option<Item>) -> PageRead<'a> {
         self.0.inner().scan(table, index, start)
     }
 
-    fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
+    fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> PageRead<'a> {
         self.0.inner().query(query, start)
     }
 
@@ -62,21 +58,15 @@ impl<L: Layer> Store for Layered<L> {
         sort_key: &'a str,
         prefix: &'a str,
         start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+    ) -> PageRead<'a> {
         self.0.inner().query_prefix(query, sort_key, prefix, start)
     }
 
-    fn query_due<'a>(
-        &'a self,
-        table: &'a str,
-        shard: u8,
-        until: i64,
-        start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+    fn query_due<'a>(&'a self, table: &'a str, shard: u8, until: i64, start: Option<Item>) -> PageRead<'a> {
         self.0.inner().query_due(table, shard, until, start)
     }
 
-    fn list(&self, request: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
+    fn list(&self, request: QueryInput) -> PageRead<'_> {
         self.0.inner().list(request)
     }
 

@@ -55,6 +55,8 @@ pub struct Query<'a> {
     pub value: &'a str,
 }
 
+pub(super) type PageRead<'a> = BoxFuture<'a, Result<Page, StoreError>>;
+
 /// The DynamoDB operations that this crate uses.
 ///
 /// Each method sends one request and does not retry. This trait is not stable: new versions can add methods.
