@@ -359,6 +359,7 @@ impl Task {
     fn answer(&self, verdict: &Verdict) -> Answer {
         let Self { position, event, .. } = self;
         let committed_at = self.notes.commit_times();
+        let lost = self.notes.lost_receipt();
         let notes = lock(&self.notes.after_restore);
         let obstacle = notes.obstacle.filter(|_| verdict.error().is_some());
         let (occurred_at, wait) = (event.occurred_at().ok().flatten(), obstacle.map(Obstacle::wait));
@@ -386,20 +387,13 @@ impl Task {
             is_committed: notes.committed.is_some() || notes.redone.as_ref().is_some_and(|redone| redone.by_hand),
             role: Role::Lost,
             is_skip_after_gap: !self.has_handler && committed_at.is_none() && self.trace.gap.get().is_some(),
-            has_data: self
-                .notes
-                .lost_receipt()
-                .or(notes.committed.as_deref())
-                .is_some_and(|receipt| receipt.data.is_some()),
-            has_call: self.notes.lost_receipt().is_some_and(|receipt| receipt.call.is_some()),
+            has_data: lost.or(notes.committed.as_deref()).is_some_and(|receipt| receipt.data.is_some()),
+            has_call: lost.is_some_and(|receipt| receipt.call.is_some()),
             items: notes.committed.as_ref().map_or(&notes.items, |receipt| &receipt.items).clone(),
             footprints: notes.committed.as_ref().map_or(&notes.footprints, |receipt| &receipt.footprints).clone(),
             reads: notes.reads.clone(),
             has_condition: notes.has_condition,
-            began_at: self
-                .notes
-                .lost_receipt()
-                .and_then(|receipt| Timestamp::from_nanosecond(receipt.saw.and(receipt.now)?.into()).ok()),
+            began_at: lost.and_then(|receipt| Timestamp::from_nanosecond(receipt.saw.and(receipt.now)?.into()).ok()),
             reads_differ: wait == Some(Wait::Differs) && notes.reads_differ,
             has_same_changes: obstacle == Some(Obstacle::OtherReads),
             redone: notes.committed.as_ref().map_or(&notes.redone, |receipt| &receipt.redone).clone(),
