@@ -192,20 +192,15 @@ impl Committer {
 
     /// Notes in a lost row that the tables have its writes. An event without a row gets one if the operator has finished it.
     pub(crate) async fn settle(&self, delivery: &Delivery<'_>) -> Verdict {
-        let mark = self.restore_spans.mark();
-        let put = match (self.inbox_key(delivery.event, delivery.now), delivery.loss()) {
-            (Some(key), Some(loss)) => key.processed_at(loss.commit.at / 1000).put_with(
-                self.settled_receipt(loss, delivery).as_ref(),
-                mark,
-                true,
-            ),
+        let (key, receipt) = match (self.inbox_key(delivery.event, delivery.now), delivery.loss()) {
+            (Some(key), Some(loss)) => (key.processed_at(loss.commit.at / 1000), self.settled_receipt(loss, delivery)),
             (Some(key), None) if delivery.decided().is_done => {
                 lock(&delivery.notes.after_restore).redone = Some(Redone::settled(true));
-                key.put_with(None, mark, false)
+                (key, None)
             }
             _ => return Verdict::Duplicate,
         };
-        let put = match put {
+        let put = match key.put_with(receipt.as_ref(), self.restore_spans.mark(), delivery.loss().is_some()) {
             Ok(put) => put,
             Err(error) => return Verdict::Permanent(error.to_string()),
         };
