@@ -105,14 +105,14 @@ impl Layer for Translator {
         match (self.mode.get(), self.partition_key(table, &key)) {
             (Some(RowFormat::Current), _) | (_, None) => self.inner.get(table, key),
             (Some(RowFormat::Format1), Some(pk)) => {
-                Box::pin(async move { self.or_other_layout(self.get_translated(table, pk.clone()).await?, &pk).await })
+                Box::pin(async move { self.or_other_layout(self.get_translated(table, &pk).await?, &pk).await })
             }
             (Some(RowFormat::SortKeyNamed), Some(pk)) => {
                 Box::pin(async move { self.or_other_layout(self.inner.get(table, key).await?, &pk).await })
             }
             (Some(RowFormat::Mirrored(mirror)), Some(pk)) => Box::pin(async move {
                 match self.inner.get(table, key).await? {
-                    None => self.get_translated(&mirror.old_table, pk).await,
+                    None => self.get_translated(&mirror.old_table, &pk).await,
                     found => Ok(found),
                 }
             }),
@@ -162,7 +162,7 @@ impl Translator {
         match self.inner.get(&self.table, key).await {
             // A read succeeds only with exactly the keys of the table.
             Err(error) if error.code == "ValidationException" => {
-                let row = self.get_translated(&self.table, pk.clone()).await.or(Err(error))?;
+                let row = self.get_translated(&self.table, &pk).await.or(Err(error))?;
                 self.found_format_1();
                 self.or_other_layout(row, &pk).await
             }
@@ -170,9 +170,9 @@ impl Translator {
         }
     }
 
-    async fn get_translated(&self, table: &str, pk: String) -> Result<Option<Item>, StoreError> {
-        let mut row = self.inner.get(table, row_key(&pk)).await?;
-        row.iter_mut().for_each(|row| upgrade(row, &pk));
+    async fn get_translated(&self, table: &str, pk: &str) -> Result<Option<Item>, StoreError> {
+        let mut row = self.inner.get(table, row_key(pk)).await?;
+        row.iter_mut().for_each(|row| upgrade(row, pk));
         Ok(row)
     }
 
