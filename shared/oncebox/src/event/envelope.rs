@@ -146,35 +146,23 @@ struct WrittenEnvelope<'a> {
 /// The envelope as it is read, in which only the attributes that identify the event must have the right type.
 #[derive(Deserialize)]
 struct Read<'a> {
+    // This lets every field with the same lifetime borrow.
     #[serde(borrow)]
     specversion: Option<&'a RawValue>,
-    #[serde(borrow)]
     id: Option<&'a RawValue>,
-    #[serde(borrow)]
     source: Option<&'a RawValue>,
-    #[serde(borrow, rename = "type")]
+    #[serde(rename = "type")]
     event_type: Option<&'a RawValue>,
-    #[serde(borrow)]
     subject: Option<&'a RawValue>,
-    #[serde(borrow)]
     time: Option<&'a RawValue>,
-    #[serde(borrow)]
     aggregatetype: Option<&'a RawValue>,
-    #[serde(borrow)]
     sequence: Option<&'a RawValue>,
-    #[serde(borrow)]
     schemaversion: Option<&'a RawValue>,
-    #[serde(borrow)]
     traceparent: Option<&'a RawValue>,
-    #[serde(borrow)]
     correlationid: Option<&'a RawValue>,
-    #[serde(borrow)]
     causationid: Option<&'a RawValue>,
-    #[serde(borrow)]
     hops: Option<&'a RawValue>,
-    #[serde(borrow)]
     data: Option<&'a RawValue>,
-    #[serde(borrow)]
     data_base64: Option<&'a RawValue>,
 }
 
