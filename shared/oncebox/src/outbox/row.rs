@@ -90,18 +90,18 @@ impl Row {
             .map_err(|_| format!("the envelope of {} cannot be written as JSON", envelope.event_type))?;
         let created_at = now.as_millisecond();
         // An event with an id of its own still gets the generated one as sort key, which orders the rows by time.
-        Ok(Self { event_id, route, region: region.map(str::to_owned), created_at, ..Self::from_event(&envelope, body) })
+        Ok(Self { event_id, route, region: region.map(str::to_owned), created_at, ..Self::from_event(envelope, body) })
     }
 
     /// Creates a row from the envelope. The caller sets route, Region and time.
-    pub(crate) fn from_event(event: &Envelope, body: String) -> Self {
+    pub(crate) fn from_event(event: Envelope, body: String) -> Self {
         Self {
             aggregate: format!("{}#{}", event.aggregate_type, event.aggregate_id),
-            event_id: event.id.clone(),
+            event_id: event.id,
             body,
-            event_type: event.event_type.clone(),
+            event_type: event.event_type,
             sequence: event.sequence,
-            extensions: event.extensions.clone(),
+            extensions: event.extensions,
             ..Self::default()
         }
     }

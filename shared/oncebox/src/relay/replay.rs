@@ -434,7 +434,7 @@ fn is_same_queue(arn: &str, queue: &Destination) -> bool {
 /// has no aggregate type.
 fn row_of(message: &QuarantinedMessage) -> Row {
     match Envelope::from_message_body(&message.body) {
-        Ok(event) => Row::from_event(&event, message.body.clone()),
+        Ok(event) => Row::from_event(event, message.body.clone()),
         Err(_) => Row {
             aggregate: format!("#{}", message.aggregate_id),
             event_id: message.message_id.clone(),
