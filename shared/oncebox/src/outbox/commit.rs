@@ -356,9 +356,9 @@ impl Outbox {
         let event_id = self.database.new_id().to_string();
         let interrupts_chain = event.hops > 0 && event.hops.is_multiple_of(RELAY_EVERY_HOPS);
         let mut row = self.checked_row(event, event_id, self.database.now())?;
-        let destinations = self.routes.destinations_of(&row);
+        let has_fifo = || self.routes.destinations_of(&row).iter().any(Destination::is_fifo);
         // Only the relay keeps the order of an aggregate.
-        row.is_direct = self.publisher.is_some() && !destinations.iter().any(Destination::is_fifo) && !interrupts_chain;
+        row.is_direct = self.publisher.is_some() && !has_fifo() && !interrupts_chain;
         row.keep_days = if row.is_direct { self.keep_days } else { 0 };
         let put = row.put(&self.table)?;
         Ok((row, put))
