@@ -52,12 +52,18 @@ impl<'a> Publication<'a> {
 
     /// Makes the row wait at the destinations that have not accepted an earlier row of its aggregate.
     pub(super) fn behind(mut self, blocked: &Blocked) -> Self {
+        let aggregate = &self.row.aggregate;
+        self.hold_back(|destination| blocked.contains(&(destination.clone(), aggregate.clone())));
+        self
+    }
+
+    /// Makes the row wait at the destinations that `must_wait` selects, if it is still unsent there.
+    pub(super) fn hold_back(&mut self, must_wait: impl Fn(&Destination) -> bool) {
         for (destination, state) in self.destinations.iter().zip(&mut self.states) {
-            if *state == RowState::Unsent && blocked.contains(&(destination.clone(), self.row.aggregate.clone())) {
+            if *state == RowState::Unsent && must_wait(destination) {
                 *state = RowState::Waiting;
             }
         }
-        self
     }
 
     /// Returns where later rows must wait for this one.

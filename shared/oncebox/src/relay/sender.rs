@@ -113,11 +113,7 @@ impl Sender {
             }
         }
         for publication in publications {
-            for (destination, state) in publication.destinations.iter().zip(&mut publication.states) {
-                if *state == RowState::Unsent && health.is_down(destination) {
-                    *state = RowState::Waiting;
-                }
-            }
+            publication.hold_back(|destination| health.is_down(destination));
         }
     }
 }

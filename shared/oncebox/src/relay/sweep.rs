@@ -23,7 +23,7 @@ use jiff::Timestamp;
 
 use super::chunks::{Chunk, chunks};
 use super::health::Health;
-use super::publication::{Blocked, Publication, RowState};
+use super::publication::{Blocked, Publication};
 use super::sender::{MIN_TIME, Sender};
 use super::table::OutboxTable;
 use crate::dynamodb::attributes::Attributes;
@@ -388,18 +388,16 @@ impl Job {
         let only_stream_has_order = row.sequence.is_none()
             && row.stream_position.is_none()
             && row.age(now).is_some_and(|age| age < STREAM_RETENTION);
-        let mut publication = Publication::new(row, settings.routes.destinations_of(row));
-        for (destination, state) in publication.destinations.iter().zip(&mut publication.states) {
-            let is_due = if destination.is_fifo() {
+        let is_due = |destination: &Destination| {
+            if destination.is_fifo() {
                 let is_left_to_relay = only_stream_has_order && self.catching_up.contains(destination);
                 is_old && !is_left_to_relay
             } else {
                 is_old || row.accepted.is_some()
-            };
-            if *state == RowState::Unsent && !is_due {
-                *state = RowState::Waiting;
             }
-        }
+        };
+        let mut publication = Publication::new(row, settings.routes.destinations_of(row));
+        publication.hold_back(|destination| !is_due(destination));
         publication.behind(&self.start.blocked)
     }
 }
