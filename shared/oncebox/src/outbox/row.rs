@@ -171,6 +171,11 @@ impl Row {
         self.event_id.strip_suffix(KEPT_COPY).filter(|_| self.is_direct).unwrap_or(&self.event_id)
     }
 
+    /// Returns whether the row was written in another Region than `here`. That is false if either is unknown.
+    pub(crate) fn is_of_other_region(&self, here: Option<&str>) -> bool {
+        self.region.as_deref().zip(here).is_some_and(|(written_in, here)| written_in != here)
+    }
+
     /// Returns whether the producer deletes the row if it has published it. That request has no condition, because producers
     /// lack the permission for one, and it can arrive at any time.
     pub(crate) fn is_deleted_by_producer(&self) -> bool {

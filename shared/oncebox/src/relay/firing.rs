@@ -163,9 +163,7 @@ impl Firing<'_> {
             Ok(event) => event,
             Err(problem) => return self.set_aside(row, problem, deadline).await,
         };
-        if let (Some(here), Some(scheduled_in)) = (&self.settings.region, &event.region)
-            && **here != **scheduled_in
-        {
+        if event.is_of_other_region(self.settings.region.as_deref()) {
             return Fate::OtherRegion;
         }
         let sent = async {

@@ -155,10 +155,8 @@ fn change(record: &RecordJson<'_>) -> RowChange {
         return RowChange::Ignored;
     }
     match Row::read(image) {
-        Ok(row) => match (&row.region, &record.region) {
-            (Some(written_in), Some(here)) if *written_in != **here => RowChange::Ignored,
-            _ => RowChange::NewRow(row),
-        },
+        Ok(row) if row.is_of_other_region(record.region.as_deref()) => RowChange::Ignored,
+        Ok(row) => RowChange::NewRow(row),
         Err(name) => RowChange::Unreadable(format!("the row has no valid {name:?}; correct or delete it")),
     }
 }

@@ -293,9 +293,7 @@ impl Sweep<'_> {
                 }
             };
             self.oldest_read = self.oldest_read.max(row.age(now));
-            if let (Some(here), Some(written_in)) = (&self.settings.region, &row.region)
-                && **here != **written_in
-            {
+            if row.is_of_other_region(self.settings.region.as_deref()) {
                 swept.other_regions += 1;
                 // That Region may have no sweeper.
                 swept.backlog_age = swept.backlog_age.max(row.age(now));
