@@ -1,6 +1,7 @@
 //! Reading JSON that other systems wrote.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 
@@ -29,6 +30,11 @@ pub(crate) fn object<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, serde_j
     let value = json.deserialize_map(Object(PhantomData))?;
     json.end()?;
     Ok(value)
+}
+
+/// Returns the members of a JSON object. Any other text has none.
+pub(crate) fn members(json: &str) -> BTreeMap<String, &RawValue> {
+    serde_json::from_str(json).unwrap_or_default()
 }
 
 /// A string, borrowed if the JSON has no escapes.

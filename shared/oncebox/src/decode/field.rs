@@ -1,6 +1,6 @@
 //! Places in a message.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::fmt;
 
 use serde_json::value::{RawValue, to_raw_value};
@@ -302,7 +302,7 @@ fn unusable(value: &RawValue) -> Option<&'static str> {
 fn other_spelling(root: &RawValue, pointer: &str) -> Option<String> {
     let (parent, name) = pointer.rsplit_once('/')?;
     let Some(object) = follow(root, parent) else { return other_spelling(root, parent) };
-    let members: BTreeMap<String, &RawValue> = json::object(object.get()).ok()?;
+    let members = json::members(object.get());
     members.keys().find(|other| other.eq_ignore_ascii_case(name)).map(|other| format!("{parent}/{other}"))
 }
 

@@ -47,7 +47,7 @@ impl<'a> RawMessage<'a> {
         let mut attributes = notification.attributes.map(RawValue::get).map(parse_attributes).unwrap_or_default();
         attributes.append(&mut self.attributes);
         self.attributes = attributes;
-        let members: BTreeMap<String, &RawValue> = json::object(body).unwrap_or_default();
+        let members = json::members(body);
         let field = |name| Some((name, json::text(members.get(name)?)?.into_owned()));
         self.notification = Some(SNS_FIELDS.into_iter().filter_map(field).collect());
         Some(notification.message.0.into_owned())

@@ -3,8 +3,6 @@
 //! Many producers leave out a tenant or a version in some messages. A missing field is therefore a mistake only if the message
 //! has a value under almost the same name. The search stays out of the nested data, where a `version` is that of an entity.
 
-use std::collections::BTreeMap;
-
 use serde_json::value::RawValue;
 
 use super::field::follow;
@@ -38,15 +36,11 @@ pub(super) fn find_name(
         |object: Option<&str>, name: &str, text: &str| !text.trim().is_empty() && is_meant(object, name, text);
     let mut objects = headers.iter().map(String::as_str).chain(parent.filter(|parent| *parent != top)).chain([top]);
     let field = objects.find_map(|object| {
-        members(&follow(root, object)?)
+        json::members(follow(root, object)?.get())
             .into_iter()
             .find_map(|(name, value)| has_meant_text(Some(object), &name, &lenient::text(value)?).then_some(name))
     });
     field.or_else(|| Some(message.attributes().find(|(name, text)| has_meant_text(None, name, text))?.0.to_owned()))
-}
-
-fn members(value: &RawValue) -> BTreeMap<String, &RawValue> {
-    json::object(value.get()).unwrap_or_default()
 }
 
 /// Returns whether two names differ only by a typo, by capitals or by separators.

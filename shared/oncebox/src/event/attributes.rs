@@ -50,11 +50,10 @@ struct Received<'a> {
 
 /// Reads a JSON object of attributes, and leaves out those without a value.
 pub(crate) fn parse_attributes(object: &str) -> MessageAttributes {
-    let all: BTreeMap<String, &RawValue> = json::object(object).unwrap_or_default();
     let read = |attribute: &RawValue| {
         let Received { data_type, string_value, binary_value } = json::object(attribute.get()).ok()?;
         let value = lenient::text(string_value.or(binary_value)?)?.into_owned();
         Some(MessageAttribute { data_type: data_type.unwrap_or_else(|| "String".to_owned()), value })
     };
-    all.into_iter().filter_map(|(name, attribute)| Some((name, read(attribute)?))).collect()
+    json::members(object).into_iter().filter_map(|(name, attribute)| Some((name, read(attribute)?))).collect()
 }

@@ -1,13 +1,12 @@
 //! The hash of an event's content, which stays the same when a service parses the JSON and writes it again.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use serde_json::value::{RawValue, to_raw_value};
 use sha2::{Digest, Sha256};
 
 use super::identity::to_hex;
-use crate::json::Text;
+use crate::json::{self, Text};
 
 /// Ends a text or a number. UTF-8 does not have this byte.
 const END: u8 = 0xFF;
@@ -24,7 +23,7 @@ impl Canonical {
 
     /// Leaves out what changes in a whole EventBridge event when its producer retries.
     pub(super) fn of_bus_event(event: &RawValue) -> Self {
-        let mut members: BTreeMap<String, &RawValue> = serde_json::from_str(event.get()).unwrap_or_default();
+        let mut members = json::members(event.get());
         members.retain(|name, _| !matches!(name.as_str(), "id" | "time" | "replay-name"));
         let stable = to_raw_value(&members).ok().filter(|_| !members.is_empty());
         Self::of(stable.as_deref().unwrap_or(event))

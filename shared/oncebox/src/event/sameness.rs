@@ -15,12 +15,11 @@
 //!
 //! A release takes a hash whose version it does not know for that of a copy.
 
-use std::collections::BTreeMap;
-
 use serde_json::value::RawValue;
 
 use super::content::{Canonical, next_token};
 use super::{Envelope, Origin, lenient, sha256_hex};
+use crate::json;
 
 /// Hexadecimal digits that are kept of the hash with the subject.
 const SUBJECT_DIGITS: usize = 32;
@@ -81,8 +80,7 @@ impl Envelope {
         let Origin { other_form, body, .. } = &self.origin;
         let mut former: Vec<&RawValue> = other_form.iter().chain(body).map(Box::as_ref).collect();
         if self.is_decoded() && body.is_none() {
-            let members: BTreeMap<String, &RawValue> = serde_json::from_str(self.data.get()).unwrap_or_default();
-            former.extend(members.into_values());
+            former.extend(json::members(self.data.get()).into_values());
         }
         former
     }
