@@ -221,7 +221,7 @@ impl Execution<'_> {
     }
 
     pub(super) fn next_step(&self, existing: &PendingCall) -> Result<NextStep, Verdict> {
-        existing.next_step(self.plan, &self.operation(), self.delivery, self.committer.database.now())
+        existing.next_step(&self.operation(), self.delivery, self.committer.database.now())
     }
 
     /// Returns the call of an earlier delivery with the lease of this one, in today's format.
@@ -260,7 +260,7 @@ impl Execution<'_> {
     /// Returns whether the provider still knows the key, so that another request only fetches its answer.
     fn can_ask_again(&self, lease: &Lease) -> bool {
         let now = self.committer.database.now();
-        self.plan.has_key() && lease.pending.check_repeat(self.plan, &self.operation(), now).is_ok()
+        self.plan.has_key() && lease.pending.check_repeat(&self.operation(), now).is_ok()
     }
 
     /// Sends the request, and returns a response that the handler accepts.
@@ -299,7 +299,7 @@ impl Execution<'_> {
         authorized.map_err(|_| Verdict::Transient("the credentials were not available in time".to_owned()))??;
         if !lease.is_first {
             // The lifetime of the key can have passed in the meantime.
-            lease.pending.check_repeat(self.plan, &self.operation(), database.now())?;
+            lease.pending.check_repeat(&self.operation(), database.now())?;
         }
         let credentials_time = remaining.saturating_sub(self.delivery.deadline.remaining(database.now()));
         let timeout = self.timeout(credentials_time).ok_or(Verdict::NotStarted)?;

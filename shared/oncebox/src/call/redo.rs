@@ -89,7 +89,7 @@ impl Execution<'_> {
             None => call.key_header = None,
         }
         let now = self.committer.database.now();
-        let is_remembered = call.key_header.is_some() && call.check_repeat(self.plan, &self.operation(), now).is_ok();
+        let is_remembered = call.key_header.is_some() && call.check_repeat(&self.operation(), now).is_ok();
         let source = match self.plan.closures.then {
             None => ResponseSource::Known(Response::new(200, "")),
             Some(_) if is_remembered => ResponseSource::Provider,

@@ -33,7 +33,7 @@ use jiff::Timestamp;
 
 use super::operation::CallOperation;
 use super::pending::{PendingCall, PendingCallError, Resolution};
-use super::plan::{CallResult, Idempotency, OnUnknown, Plan};
+use super::plan::{CallResult, Idempotency, OnUnknown};
 use super::response::Response;
 use crate::engine::{Committer, Delivery, Verdict, id_reused_by};
 use crate::quarantine::Reason;
@@ -132,10 +132,9 @@ impl PendingCall {
         }
     }
 
-    /// Returns how a delivery whose handler has returned `plan` continues the call, or its verdict if it cannot.
+    /// Returns how a delivery whose handler has returned `operation` continues the call, or its verdict if it cannot.
     pub(super) fn next_step(
         &self,
-        plan: &Plan,
         operation: &CallOperation<'_>,
         delivery: &Delivery<'_>,
         now: Timestamp,
@@ -145,10 +144,10 @@ impl PendingCall {
             return Err(self.withdrawn(&difference));
         }
         let Some(response) = &self.response else {
-            return self.check_repeat(plan, operation, now).map(|()| NextStep::Send);
+            return self.check_repeat(operation, now).map(|()| NextStep::Send);
         };
-        if plan.accepts(response) {
-            return match plan.checked(response.clone()) {
+        if operation.plan.accepts(response) {
+            return match operation.plan.checked(response.clone()) {
                 CallResult::Accepted(response) => Ok(NextStep::Commit(response)),
                 // An operator may have stated the response, so only an operator can say that it proves a refusal.
                 CallResult::Rejected(problem)
@@ -191,13 +190,8 @@ impl PendingCall {
     }
 
     /// Checks that the request can be sent again although an earlier delivery may have sent it.
-    pub(super) fn check_repeat(
-        &self,
-        plan: &Plan,
-        operation: &CallOperation<'_>,
-        now: Timestamp,
-    ) -> Result<(), Verdict> {
-        let problem = match &plan.idempotency {
+    pub(super) fn check_repeat(&self, operation: &CallOperation<'_>, now: Timestamp) -> Result<(), Verdict> {
+        let problem = match &operation.plan.idempotency {
             Idempotency::None(OnUnknown::SendAgain) => return Ok(()),
             Idempotency::None(OnUnknown::Quarantine) => NO_RESPONSE.to_owned(),
             Idempotency::Key { .. } if operation.has_moved(self) => {
@@ -210,7 +204,7 @@ impl PendingCall {
             Idempotency::Key { lifetime, .. } => {
                 // The request must arrive before the provider forgets the key.
                 let age = u64::try_from(now.as_millisecond().saturating_sub(self.started_at)).unwrap_or_default();
-                if Duration::from_millis(age).saturating_add(plan.timeout) < *lifetime {
+                if Duration::from_millis(age).saturating_add(operation.plan.timeout) < *lifetime {
                     return Ok(());
                 }
                 let (age, lifetime) = (age / 1000, lifetime.as_secs());
