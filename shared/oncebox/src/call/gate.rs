@@ -4,7 +4,6 @@
 //! belongs to one process.
 
 use std::collections::HashMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use jiff::Timestamp;
 use tokio::sync::Notify;
 
 use super::breaker::{Breaker, Clearance, Failure, OperationId, Ticket};
+use super::operation::hash;
 use super::pending::PendingCall;
 use super::state::NextStep;
 use super::{CallResult, CallSender, Execution, Idempotency, OnUnknown, Plan, Target};
@@ -153,12 +153,10 @@ impl Gates {
 }
 
 fn operation_id(plan: &Plan) -> OperationId {
-    let mut hasher = DefaultHasher::new();
     match &plan.operation {
-        Some(name) => name.hash(&mut hasher),
-        None => (&plan.request.method, plan.request.path.split('?').next(), &plan.closures).hash(&mut hasher),
+        Some(name) => hash(name),
+        None => hash(&(&plan.request.method, plan.request.path.split('?').next(), &plan.closures)),
     }
-    hasher.finish()
 }
 
 /// Returns whether an earlier delivery has started the call, and it either needs no request or its key expires soon.

@@ -113,7 +113,7 @@ fn read_build() -> io::Result<u64> {
 }
 
 /// Returns a hash that is the same in all processes of one executable.
-fn hash(value: &impl Hash) -> u64 {
+pub(super) fn hash(value: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()
