@@ -59,7 +59,7 @@ impl CallOperation<'_> {
         let sign = match (self.name(), &pending.operation) {
             (Some(name), Some(stored)) if name == *stored => return None,
             (None, None) if !self.has_route_of(pending) => "another method or path",
-            (None, None) if self.has_other_closures(pending) => "other closures",
+            (None, None) if are_other_closures(self.code().as_deref(), pending.code.as_deref()) => "other closures",
             (None, None) => return None,
             _ => "another name",
         };
@@ -93,11 +93,11 @@ impl CallOperation<'_> {
         request.method == pending.request.method
             && self.path_of(pending).is_some_and(|path| route(&path) == route(&request.path))
     }
+}
 
-    fn has_other_closures(&self, pending: &PendingCall) -> bool {
-        let (Some(own), Some(stored)) = (self.code(), &pending.code) else { return false };
-        own != *stored && own.split(':').next() == stored.split(':').next()
-    }
+/// Returns whether two results of [`CallOperation::code`] name different closures of the same build.
+pub(super) fn are_other_closures(one: Option<&str>, other: Option<&str>) -> bool {
+    one.zip(other).is_some_and(|(one, other)| one != other && one.split(':').next() == other.split(':').next())
 }
 
 /// Returns a path as it is sent, without its query.

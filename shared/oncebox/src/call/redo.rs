@@ -4,7 +4,7 @@
 //! nothing else, so it needs no pending call and no lease.
 
 use super::execute::{Execution, Lease};
-use super::operation::route;
+use super::operation::{are_other_closures, route};
 use super::pending::PendingCall;
 use super::plan::{CallResult, CallSender};
 use super::response::Response;
@@ -44,11 +44,7 @@ impl PendingCall {
 
 /// Compares two calls by the rules of [`operation`](super::operation).
 fn is_same_operation(one: &CallReceipt, other: &CallReceipt) -> bool {
-    let has_other_closures = match (&one.code, &other.code) {
-        (Some(one), Some(other)) => one != other && one.split(':').next() == other.split(':').next(),
-        _ => false,
-    };
-    one.operation == other.operation && !has_other_closures
+    one.operation == other.operation && !are_other_closures(one.code.as_deref(), other.code.as_deref())
 }
 
 impl Execution<'_> {
