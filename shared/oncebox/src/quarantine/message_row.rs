@@ -50,7 +50,7 @@ impl Quarantine {
         let get = sharing_reads(self.database.get(&self.table, key(owner, message_id)));
         let read = if may_read { Some(get.await) } else { None };
         let row = match read.filter(|read| !matches!(read, Err(error) if error.code == "AccessDeniedException")) {
-            None => Box::pin(self.read_by_write(owner, message_id, deadline)).await?,
+            None => Box::pin(self.read_by_write(key(owner, message_id), deadline)).await?,
             Some(Err(error)) if matches!(&*error.code, "ResourceNotFoundException" | "ValidationException") => None,
             Some(row) => row?,
         };
@@ -67,15 +67,10 @@ impl Quarantine {
 
     /// The templates allow a consumer without an inbox only to write. A put whose condition is never true returns the
     /// row too.
-    async fn read_by_write(
-        &self,
-        owner: &str,
-        message_id: &str,
-        deadline: Deadline,
-    ) -> Result<Option<Item>, QuarantineError> {
+    async fn read_by_write(&self, key: Item, deadline: Deadline) -> Result<Option<Item>, QuarantineError> {
         let put = Put::builder()
             .table_name(&*self.table)
-            .set_item(Some(key(owner, message_id)))
+            .set_item(Some(key))
             .condition_expression("attribute_exists(pk) AND attribute_not_exists(sk)")
             .return_values_on_condition_check_failure(ReturnValuesOnConditionCheckFailure::AllOld);
         let action = TransactWriteItem::builder().put(put.build()?).build();
@@ -98,7 +93,7 @@ impl Quarantine {
             .set(EVENTS, string(progress.events))
             .set(EVENTS_HASH, string(progress.events_hash))
             .set(NEXT_EVENT, number(progress.next_event));
-        Ok(self.database.transact(&[self.update_action(owner, message_id, update)?], deadline).await?)
+        Ok(self.database.transact(&[self.update_action(key(owner, message_id), update)?], deadline).await?)
     }
 
     /// Returns the action after which a further delivery of this SQS message runs no event. An outbox row needs none.
@@ -108,16 +103,11 @@ impl Quarantine {
         }
         let now = number(self.database.now().as_millisecond());
         let update = UpdateExpression::default().set(CLOSED_AT, now).remove(EVENTS);
-        self.update_action(&message.owner, &message.message_id, update).map(Some)
+        self.update_action(key(&message.owner, &message.message_id), update).map(Some)
     }
 
-    fn update_action(
-        &self,
-        owner: &str,
-        message_id: &str,
-        update: UpdateExpression,
-    ) -> Result<TransactWriteItem, BuildError> {
-        let update = update.build(&self.table, key(owner, message_id))?;
+    fn update_action(&self, key: Item, update: UpdateExpression) -> Result<TransactWriteItem, BuildError> {
+        let update = update.build(&self.table, key)?;
         Ok(TransactWriteItem::builder().update(update).build())
     }
 }
