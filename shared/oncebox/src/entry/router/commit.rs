@@ -216,15 +216,11 @@ impl Commit {
             }
         }
         match failure {
-            NotDecided::Repeated(RepeatedRequest::Same(first)) => self.replay(first),
+            NotDecided::Repeated(RepeatedRequest::Same(first)) => Ok(stored::replay(first, &self.exchange.method)?),
             NotDecided::Repeated(other) => Err(self.answer(other.into())),
             NotDecided::Commit(error) => Err(self.answer(error)),
             NotDecided::Refused(refusal) => Err(refusal),
         }
-    }
-
-    fn replay(&self, first: StoredResponse) -> Result<Response, ApiError> {
-        Ok(stored::replay(first, &self.exchange.method)?)
     }
 
     fn answer(&self, error: CommitError) -> ApiError {
