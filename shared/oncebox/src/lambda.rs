@@ -102,11 +102,9 @@ where
 /// Prepares the process for its first invocation.
 pub(crate) fn start() {
     static STARTED: Once = Once::new();
-    STARTED.call_once(|| {
-        if cfg!(panic = "abort") {
-            report_abort();
-        }
-    });
+    if cfg!(panic = "abort") {
+        STARTED.call_once(report_abort);
+    }
 }
 
 fn report_abort() {
