@@ -225,7 +225,10 @@ impl Json {
 
     pub(super) fn read(&self, message: &RawMessage<'_>, has_handler: HasHandler<'_>) -> Reading {
         let named = |problem: String| format!("{} {problem}", self.name());
-        let Some(root) = self.root(message) else { return Reading::Other(named(self.why_no_root(message).to_owned())) };
+        let root = match self.root(message) {
+            Ok(root) => root,
+            Err(problem) => return Reading::Other(named(problem.to_owned())),
+        };
         let has = |field: &Field, expected: &str| {
             let value = field.value(&root, message);
             value.is_some_and(|value| lenient::text(&value).as_deref().unwrap_or(value.get()) == expected)
@@ -242,26 +245,19 @@ impl Json {
     }
 
     /// Returns the JSON at which pointers start. Plain text counts as a string, but broken JSON does not.
-    fn root<'a>(&self, message: &'a RawMessage<'_>) -> Option<Cow<'a, RawValue>> {
+    fn root<'a>(&self, message: &'a RawMessage<'_>) -> Result<Cow<'a, RawValue>, &'static str> {
+        const NOT_JSON: &str = "needs valid JSON";
         let body = message.body();
         let reads_wrapper = self.is_event_bridge || self.id.as_ref().is_some_and(Field::is_in_detail);
         match event_bus_detail(body) {
             // Otherwise `/id` would find EventBridge's id instead of the producer's.
-            Some(detail) if !reads_wrapper => Some(Cow::Borrowed(detail)),
-            None if self.is_event_bridge || references::is_s3_pointer(message) => None,
+            Some(detail) if !reads_wrapper => Ok(Cow::Borrowed(detail)),
+            None if self.is_event_bridge || references::is_s3_pointer(message) => Err("reads another format"),
             _ => match lenient::json(body) {
-                Some(json) => Some(Cow::Borrowed(json)),
-                None if body.trim_start_matches(['[', ' ', '\t', '\r', '\n']).starts_with('{') => None,
-                None => to_raw_value(body).ok().map(Cow::Owned),
+                Some(json) => Ok(Cow::Borrowed(json)),
+                None if body.trim_start_matches(['[', ' ', '\t', '\r', '\n']).starts_with('{') => Err(NOT_JSON),
+                None => to_raw_value(body).map(Cow::Owned).map_err(|_| NOT_JSON),
             },
-        }
-    }
-
-    fn why_no_root(&self, message: &RawMessage<'_>) -> &'static str {
-        if self.is_event_bridge || references::is_s3_pointer(message) {
-            "reads another format"
-        } else {
-            "needs valid JSON"
         }
     }
 
@@ -319,7 +315,7 @@ impl Json {
 
     /// Returns the id that this decoder would give to a CloudEvent, if the user has said where ids are.
     pub(super) fn own_id(&self, message: &RawMessage<'_>, has_handler: HasHandler<'_>) -> Option<String> {
-        let (field, root) = (self.id.as_ref().filter(|field| !field.is_from_sns())?, self.root(message)?);
+        let (field, root) = (self.id.as_ref().filter(|field| !field.is_from_sns())?, self.root(message).ok()?);
         let types = self.event_type.as_ref()?.texts(&root, message);
         field.text(&root, message).filter(|_| types.iter().any(|name| has_handler(name)))
     }
