@@ -255,7 +255,9 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         self
     }
 
-    /// Adds a [decoder](crate::decode) for messages that are not CloudEvents. Decoders are tried in the order of these calls.
+    /// Adds a [decoder](crate::decode) for messages that are not CloudEvents.
+    ///
+    /// Decoders with a condition are tried first. Apart from that, they are tried in the order of these calls.
     pub fn decode(mut self, decoder: impl Into<Decoder>) -> Self {
         let decoder: Decoder = decoder.into();
         self.inner.processor.committer.database.reporter.enter(|| decoder.report_contradiction());
