@@ -112,7 +112,6 @@ impl Processor {
                 MessageAction::Acknowledge => RecordResult::new(verdict),
                 _ => Box::pin(self.give_up(entry, decoded.as_ref().ok(), verdict, gap, invocation)).await,
             };
-            result.log();
             RecordResult { is_busy, gap, ..result }
         };
         let mut result = work.instrument(trace.span.clone()).await;
@@ -122,6 +121,7 @@ impl Processor {
         result.sample = Some(trace.sample(end));
         result.min_retry_delay = trace.min_retry_delay(end);
         invocation.durations.add(event_type, Duration::try_from(end.duration_since(start)).unwrap_or_default());
+        trace.span.in_scope(|| result.log());
         result
     }
 
