@@ -8,8 +8,9 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
+use super::run::RunState;
 use super::{Run, Sources};
 use crate::sync::lock;
 
@@ -19,7 +20,7 @@ tokio::task_local! {
 }
 
 /// Counts a read as open until it ends or is cancelled.
-struct OpenRead<'a>(&'a Run);
+struct OpenRead<'a>(&'a Mutex<RunState>);
 
 impl Run {
     /// Runs the handler of this run, and also returns what it has used.
@@ -44,14 +45,14 @@ impl Run {
             return read.await;
         }
         lock(&self.0).open_reads += 1;
-        let _open = OpenRead(self);
+        let _open = OpenRead(&self.0);
         WATCH.scope(None, read).await
     }
 }
 
 impl Drop for OpenRead<'_> {
     fn drop(&mut self) {
-        lock(&self.0.0).open_reads -= 1;
+        lock(self.0).open_reads -= 1;
     }
 }
 
