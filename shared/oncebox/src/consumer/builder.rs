@@ -358,7 +358,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// * `oncebox status` can show an error for 17 minutes after its event was applied.
     /// * After a restore, the consumer gets every kept event that its items lack.
     ///
-    /// Such a redo has no receipts, so it has these limits:
+    /// Without inbox rows, the redo after a restore has these limits:
     /// * The events run with the present time, in the order in which they occurred. Their values are not compared.
     /// * A `Change` emits its events again, with their first ids. If it comes from the queue, it also changes its
     ///   timers again.

@@ -41,7 +41,7 @@ impl Writer {
         self.conflicts.fetch_add(usize::from(is_conflict), Ordering::Relaxed);
     }
 
-    /// Returns a time for each member. They are later than all earlier ones, and keep the order of the group.
+    /// Returns a time for each member. The times rise in the group's order, and follow those of earlier calls.
     fn next_times(&self, group: &Group) -> Vec<i64> {
         self.last_time.fetch_max(self.database.now().as_microsecond(), Ordering::Relaxed);
         group.members.iter().map(|_| self.last_time.fetch_add(1, Ordering::Relaxed) + 1).collect()
