@@ -1,5 +1,6 @@
 //! The planner is a function of its inputs, so these tests play handlers and DynamoDB, without a runtime.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,9 @@ use crate::dynamodb::attributes::{Attributes, number, string, strings};
 use crate::dynamodb::guard::{Copies, Seen, Sighting, Sources, View};
 use crate::dynamodb::pace::{Lane, Pace, Traffic};
 use crate::dynamodb::{Action, Actions, CancelCode, CancelReason, Intent, Item, ItemId, Table, Write, WriteError};
+
+/// An event starts no pause that would end after 10 seconds, and a pause takes up to 750 ms.
+const END_OF_PATIENCE: RangeInclusive<Duration> = Duration::from_millis(9_250)..=Duration::from_secs(10);
 
 /// Events whose handlers read the number `n` of one item, and put `n + 1`.
 struct Counters {
@@ -160,11 +164,28 @@ fn a_rejected_transaction_is_halved_until_its_cause_is_alone() {
 }
 
 #[test]
-fn an_event_that_keeps_losing_is_given_up_when_its_patience_ends() {
-    let mut counters = Counters::start(1);
-    let (_, time) = counters.fail_to_the_end(Failure::Busy);
-    assert_eq!(counters.ended, [(0, false)]);
-    assert!((9..=10).contains(&time.as_secs()));
+fn an_addition_that_keeps_losing_is_given_up_when_its_patience_ends() {
+    for seed in 0..100 {
+        fastrand::seed(seed);
+        let mut counters = Counters::start(0);
+        counters.submit(0, counters.table.item("a").add("n", 1), Seen::default(), Duration::from_secs(60));
+        let (_, time) = counters.fail_to_the_end(Failure::Busy);
+        assert_eq!(counters.ended, [(0, false)]);
+        assert!(END_OF_PATIENCE.contains(&time), "seed {seed}: {time:?}");
+    }
+}
+
+#[test]
+fn a_handler_that_reads_and_keeps_losing_is_given_up_after_25_runs_or_when_its_patience_ends() {
+    for seed in 0..100 {
+        fastrand::seed(seed);
+        let mut counters = Counters::start(1);
+        let (runs, time) = counters.fail_to_the_end(Failure::Busy);
+        assert_eq!(counters.ended, [(0, false)]);
+        // The pauses are random, so either limit can come first.
+        assert!(runs <= 25 && time <= *END_OF_PATIENCE.end(), "seed {seed}: {runs} runs in {time:?}");
+        assert!(runs == 25 || END_OF_PATIENCE.contains(&time), "seed {seed}: {runs} runs in {time:?}");
+    }
 }
 
 #[test]
