@@ -150,7 +150,7 @@ impl Env {
         Table::new(name, keys)
     }
 
-    /// Reads a required setting of your own from the environment, as any type with `FromStr`.
+    /// Reads a required setting of your own from the environment, as any type with `FromStr` and `Default`.
     #[must_use]
     pub fn setting<T: FromStr<Err: Display> + Default>(&self, name: &str) -> T {
         self.read(|settings| settings.parse(name)).unwrap_or_default()
