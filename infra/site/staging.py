@@ -2,7 +2,8 @@
 
 The pages link to files outside docs/, and the repository has no public address to send such links to. So each linked file becomes a
 page of the site: Markdown under `pages/`, where the search finds it, and other files and folders under `source/`. A link to the root
-file of a library leads to its rustdoc.
+file of a library leads to its rustdoc. So does a link to a Rust file that names a page of rustdoc as its anchor, such as
+`write.rs#oncebox/dynamodb/struct.Write.html`.
 """
 
 import posixpath
@@ -23,6 +24,7 @@ LANGUAGES = {"rs": "rust", "py": "python", "ts": "typescript", "tf": "hcl"}
 CODE = r"^ *(?P<fence>`{3,}).*?^ *(?P=fence)|`[^`\n]*`"
 LINK = r"\]\((?![a-z]+:)(?P<path>[^)#\s]+)(?P<anchor>#[^)\s]*)?\)"
 CODE_OR_LINK = re.compile(f"{CODE}|{LINK}", re.MULTILINE | re.DOTALL)
+RUSTDOC_LINK = re.compile(r"\]\([^)#\s]+\.rs#(?=oncebox)")
 
 
 def linked(page: str, text: str) -> list[str]:
@@ -109,7 +111,8 @@ class Repository:
             return f"# `{file}/`\n\n{''.join(lines)}"
         text = self.read(file)
         if file.endswith(".md"):
-            return text
+            site_root = "../" * self._address(file).count("/")
+            return RUSTDOC_LINK.sub(f"]({site_root}api/", text)
         suffix = Path(file).suffix.removeprefix(".") or "text"
         fence = "`" * max([3, *(len(run) + 1 for run in re.findall("`+", text))])
         return f"# `{file}`\n\n{fence}{LANGUAGES.get(suffix, suffix)}\n{text.rstrip()}\n{fence}\n"

@@ -81,3 +81,14 @@ class Site(unittest.TestCase):
         self.assertIn("````text\n```\n[e](../SECURITY.md)\n````", staged["source/_ci/run.md"])
         for page in ("api/oncebox/index.md", "pages/SECURITY.md", "source/_ci.md", "source/_ci/run.md"):
             self.assertIn(f"]({page})", staged["SUMMARY.md"])
+
+    def test_a_link_to_an_item_leads_to_its_rustdoc_instead_of_its_source(self):
+        files = {
+            "docs/SUMMARY.md": "* [A](how-to/a.md)\n",
+            "docs/how-to/a.md": "[`set`](../../src/write.rs#oncebox/struct.Write.html#method.set)",
+            "src/write.rs": "",
+        }
+        root = self.write(files)
+        Repository(root, list(files)).stage(root / "out")
+        self.assertEqual((root / "out/how-to/a.md").read_text(), "[`set`](../api/oncebox/struct.Write.html#method.set)")
+        self.assertFalse((root / "out/source").exists())

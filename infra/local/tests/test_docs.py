@@ -25,7 +25,8 @@ class Docs(unittest.TestCase):
                 path, _, anchor = target.partition("#")
                 file = (page.parent / path) if path else page
                 self.assertTrue(file.exists(), f"{page.name}: {target}")
-                if anchor:
+                # The anchor of a Rust file is a page of rustdoc, which `make site` checks.
+                if anchor and file.suffix != ".rs":
                     self.assertIn(anchor, anchors(file.read_text()), f"{page.name}: {target}")
 
     def test_samples_and_targets_exist(self):
