@@ -8,6 +8,7 @@ ALL = (
     "4df894d4",
     "24ee5f33",
     "133ab433",
+    "5f6afdb9",
 )
 
 # The first release has another layout, and test_first.py is its own check.
