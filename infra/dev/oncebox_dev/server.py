@@ -2,15 +2,14 @@
 
 import json
 import os
-import re
 from typing import Any
 
 from hypercorn.config import Config
 from ministack.app import main
-from ministack.services import cloudformation, dynamodb, eventbridge, lambda_svc, sqs
+from ministack.services import cloudformation, eventbridge, lambda_svc, sqs
 from ministack.services.cloudformation import engine, provisioners
 
-from . import development, iam, metrics, openapi
+from . import development, dynamodb_writes, iam, metrics, openapi
 
 
 def limit_retry_delays(seconds: int) -> None:
@@ -44,42 +43,6 @@ def move_dead_letters() -> None:
         return {"TaskHandle": "finished"}
 
     sqs._HANDLERS["StartMessageMoveTask"] = move
-
-
-def require_whole_keys() -> None:
-    """Cancels a transaction whose item lacks the sort key, as DynamoDB does. MiniStack would store it."""
-    mismatch = dynamodb._key_type_mismatch_reason
-
-    def strict(table: dict[str, Any], item: Any) -> Any:
-        if (name := table.get("sk_name")) and isinstance(item, dict) and name not in item:
-            return f"One or more parameter values were invalid: Missing the key {name} in the item"
-        return mismatch(table, item)
-
-    dynamodb._key_type_mismatch_reason = strict
-
-
-def remove_without_creating() -> None:
-    """Creates no item for an update that only removes, as DynamoDB does. MiniStack would store the key."""
-    class OnlyRemoved(dict[str, Any]):
-        pass
-
-    apply, store, emit = dynamodb._apply_update_expression, dynamodb._set_item, dynamodb._emit_stream_event
-
-    def applied(item: Any, expression: str, *rest: Any, **options: Any) -> Any:
-        updated, names = apply(item, expression, *rest, **options)
-        return updated if re.search(r"(?i)(?<![\w#:.])(SET|ADD)\b", expression) else OnlyRemoved(updated), names
-
-    def stored(table: dict[str, Any], partition: Any, sort: Any, item: Any) -> None:
-        if not isinstance(item, OnlyRemoved):
-            store(table, partition, sort, item)
-        elif sort in table["items"].get(partition, {}):
-            store(table, partition, sort, dict(item))
-
-    def emitted(table: str, event: str, old: Any, new: Any, *rest: Any, **options: Any) -> None:
-        if old or not isinstance(new, OnlyRemoved):
-            emit(table, event, old, new, *rest, **options)
-
-    dynamodb._apply_update_expression, dynamodb._set_item, dynamodb._emit_stream_event = applied, stored, emitted
 
 
 def find_buses_by_arn() -> None:
@@ -157,9 +120,8 @@ if __name__ == "__main__":
     iam.install()
     metrics.install()
     move_dead_letters()
-    require_whole_keys()
+    dynamodb_writes.install()
     find_buses_by_arn()
-    remove_without_creating()
     read_concurrency_as_number()
     split_in_conditions()
     keep_attributes_in_updates()
