@@ -8,6 +8,6 @@ use crate::orders::OrderPlaced;
 
 async fn charge(order: Message<OrderPlaced>, accounts: Table) -> Result<Change, HandlerError> {
     let key = to_item(&json!({ "account_id": order.account_id }))?;
-    let amount = AttributeValue::N((-order.amount_cents).to_string());
+    let amount = AttributeValue::N(format!("-{}", order.amount_cents));
     Ok(Change::once(accounts.name(), key).add("balance_cents", amount))
 }

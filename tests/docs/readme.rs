@@ -12,7 +12,7 @@ mod without_oncebox {
             .table_name("accounts")
             .key("account_id", AttributeValue::S(order.account_id))
             .update_expression("ADD balance_cents :amount")
-            .expression_attribute_values(":amount", AttributeValue::N((-order.amount_cents).to_string()))
+            .expression_attribute_values(":amount", AttributeValue::N(format!("-{}", order.amount_cents)))
             .send()
             .await?;
         Ok(()) // If the function crashes before it returns, SQS delivers the message again.

@@ -85,7 +85,7 @@ class Products:
 
     def test_project_passes_its_tests_and_applies_an_event_once(self):
         project = self.project()
-        self.assertIn("test result: ok. 4 passed", project.run("cargo test"))
+        self.assertIn("test result: ok. 5 passed", project.run("cargo test"))
         self.assertEqual(deliver_twice(project), CHARGED_ONCE)
         for file in filter(lambda path: path.is_file(), project.folder.rglob("*")):
             for clone in (bytes(ROOT), bytes(project.folder.parent / "oncebox"), b"../oncebox/"):

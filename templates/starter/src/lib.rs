@@ -9,11 +9,14 @@ use oncebox::dynamodb::ListPage;
 use oncebox::prelude::*;
 use serde::{Deserialize, Serialize};
 
+/// The largest order. Without a limit, one request could take a balance beyond 64 bits.
+const MAX_CENTS: u64 = 1_000_000_000_000;
+
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct OrderPlaced {
     pub order_id: String,
     pub account_id: String,
-    pub amount_cents: i64,
+    pub amount_cents: u64,
 }
 oncebox::event!(OrderPlaced = "OrderPlaced", aggregate "Order", id order_id);
 
@@ -34,11 +37,21 @@ async fn place(
     JsonBody(order): JsonBody<OrderPlaced>,
 ) -> Response {
     let place = async |_| {
+        check(&order)?;
         let transaction = Transaction::new().apply(orders.insert(&order));
         let response = (StatusCode::CREATED, Json(order.clone()));
         Ok((transaction.emit(order), response))
     };
     commit.run(place).await
+}
+
+/// Refuses an amount that is out of range. `JsonBody` has refused one that is not a `u64`.
+fn check(order: &OrderPlaced) -> Result<(), ApiError> {
+    if !(1..=MAX_CENTS).contains(&order.amount_cents) {
+        let detail = format!("amount_cents must be from 1 to {MAX_CENTS}");
+        return Err(ApiError::new(400, detail));
+    }
+    Ok(())
 }
 
 async fn show(

@@ -28,6 +28,22 @@ fn an_order_that_is_sent_twice_is_placed_once() {
 }
 
 #[test]
+fn an_invalid_amount_is_refused() {
+    for amount in [json!(-450), json!(4.5), json!(0), json!(u64::MAX)] {
+        let order = json!({ "order_id": "o-1", "account_id": "a-1", "amount_cents": amount });
+        let api = Given::new()
+            .strict()
+            .table("orders", ["order_id"])
+            .producer_function(orders::producer)
+            .when_requested(HttpRequest::post("/orders", order).key("first"))
+            .then_status(400)
+            .then_nothing_written();
+        let detail = api.body()["detail"].to_string();
+        assert!(detail.contains("amount_cents"), "{detail}");
+    }
+}
+
+#[test]
 fn an_order_is_read_and_listed() {
     let api = Given::new()
         .strict()
