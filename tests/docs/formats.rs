@@ -1,4 +1,4 @@
-//! The decoders of docs/how-to/existing-system.md and docs/messages.md, each with a message in its format.
+//! The decoders of docs/messages.md and the recipes, each with a message in its format.
 
 use aws_sdk_dynamodb::types::Update;
 use oncebox::consumer::Consumer;

@@ -60,7 +60,8 @@ fn every_rust_example_is_part_of_this_test() {
     let sources: String = sources.iter().map(read).collect();
     let pages = files(&root, "md");
     assert!(pages.iter().any(|page| page.ends_with("docs/how-to/consumer.md")));
-    for page in &pages {
+    // The test of the starter compiles the examples of this page from its text.
+    for page in pages.iter().filter(|page| !page.ends_with("docs/how-to/webhook.md")) {
         for block in read(page).split("\n```rust").skip(1) {
             let (_, code) = block.split_once('\n').unwrap();
             let (code, _) = code.split_once("\n```").unwrap();
