@@ -48,6 +48,9 @@ mod api {
 
     async fn place(commit: Commit, State(orders): State<Table>, Json(new): Json<NewOrder>) -> Response {
         let place = async |_| {
+            if !(1..=100).contains(&new.quantity) {
+                return Err(ApiError::new(400, "the quantity must be from 1 to 100"));
+            }
             let order = Order { order_id: commit.new_id(), quantity: new.quantity };
             let transaction = Transaction::new().apply(orders.insert(&order)).emit(order.clone());
             Ok((transaction, (StatusCode::CREATED, Json(order))))
@@ -117,6 +120,19 @@ mod tests {
             .when_requested(order())
             .then_status(201)
             .then_nothing_written();
+    }
+
+    #[test]
+    fn a_quantity_out_of_range_is_refused() {
+        for quantity in [0, u32::MAX] {
+            Given::new()
+                .strict()
+                .table("orders", ["order_id"])
+                .producer_function(super::api::order_api)
+                .when_requested(HttpRequest::post("/orders", json!({ "quantity": quantity })).key("k-1"))
+                .then_status(400)
+                .then_nothing_written();
+        }
     }
 
     #[test]
