@@ -37,8 +37,9 @@ def clippy() -> None:
     flags += [f"--{level}=clippy::{name}" for name, level in lints["clippy"].items()]
     # Only the library and the functions have fault points. The others are checked because they lie in between.
     between = (Package(ROOT / folder) for folder in ("events", "shared/provider-token"))
+    functions = (Package(manifest.parent) for manifest in sorted(ROOT.glob("functions/*/Cargo.toml")))
     crates = today()
-    for package in (LIBRARY, *between, *map(Package, sorted((ROOT / "functions").iterdir()))):
+    for package in (LIBRARY, *between, *functions):
         crates = package.check(OUT / "clippy", crates, *flags, "-Dwarnings", tool="clippy-driver")
 
 

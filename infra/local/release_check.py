@@ -33,7 +33,7 @@ FAULT_POINT = b"fault injected"  # part of its log line
 
 
 def main() -> None:
-    functions = sorted(path.name for path in (bootstrap.ROOT / "functions").iterdir())
+    functions = sorted(path.parent.name for path in bootstrap.ROOT.glob("functions/*/Cargo.toml"))
     check(
         sorted(path.parent.name for path in ZIPS.glob("*/bootstrap.zip")) == functions,
         f"one zip for each of {', '.join(functions)}",

@@ -57,7 +57,7 @@ def deploy(aws: Clients, emulator: Emulator, name: str, example: Path, binaries:
 
 def link_packages(binaries: Path, folder: Path) -> Path:
     """Fills a folder as `cargo lambda build` does."""
-    for function in (ROOT / "functions").iterdir():
+    for function in (manifest.parent for manifest in ROOT.glob("functions/*/Cargo.toml")):
         (folder / function.name).mkdir(parents=True)
         (folder / function.name / "bootstrap.zip").symlink_to(Binaries(binaries, LOCAL / "package").zip(function.name))
     return folder

@@ -155,7 +155,7 @@ class Package:
 
 
 def functions(commit: str, *features: str) -> list[Package]:
-    return [Package(folder, *features) for folder in sorted((sources(commit) / "functions").iterdir())]
+    return [Package(each.parent, *features) for each in sorted(sources(commit).glob("functions/*/Cargo.toml"))]
 
 
 @functools.cache

@@ -1,4 +1,10 @@
-//! Keeps the totals of all charges in one item, which every order reads and puts without a condition.
+//! Keeps the totals of all charges in one item, if `KEEP_TOTALS` is set. Only the demo sets it.
+//!
+//! Every order reads the item and puts it back without a condition. The demo needs that, because its audit checks that
+//! guards lose no update of a busy item.
+//!
+//! Do not copy this for a counter, because such orders commit one after the other. Use `add`, as `change_balance` does.
+//! It needs no read, and lets orders share a transaction.
 
 use oncebox::prelude::*;
 use order_events::OrderPlaced;
