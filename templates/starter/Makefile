@@ -22,12 +22,22 @@ SEED := $(if $(wildcard seed.json),--seed seed.json)
 # With ENDPOINT=http://127.0.0.1:4566, send, skip and ui use the stack of `make localstack`. STACK gives that stack another name.
 THERE = --endpoint "$$ENDPOINT" --stack "$$STACK"
 
-.PHONY: dev localstack send skip ui
+# PARAMETERS='Name=value Other="two words"' sets parameters of the template. A $ in it is no variable of make.
+ifeq ($(origin PARAMETERS),command line)
+override PARAMETERS := $(value PARAMETERS)
+endif
+export PARAMETERS
+OVERRIDES = $(if $(value PARAMETERS),--parameter-overrides="$$PARAMETERS")
+
+.PHONY: dev localstack lint send skip ui
 dev: $(DEV) # runs everything on an emulator of AWS until Ctrl-C; VERBOSE=1 prints more
-	@$(DEV) $(SEED) $(if $(VERBOSE),--verbose)
+	@$(DEV) $(SEED) $(OVERRIDES) $(if $(VERBOSE),--verbose)
 
 localstack: $(DEV) # deploys to the LocalStack that you run, or to the emulator at ENDPOINT
-	@$(DEV) $(SEED) $(THERE)
+	@$(DEV) $(SEED) $(OVERRIDES) $(THERE)
+
+lint: $(DEV) # checks the template with cfn-lint and the rules of oncebox, and fails for an error
+	@$(DEV) --lint
 
 send: | $(DEV) # sends a file to the queue of a consumer: TO=charge-order FILE=event.json
 	@$(DEV) $(if $(ENDPOINT),$(THERE)) --send "$$TO" "$$FILE"

@@ -23,6 +23,7 @@ from .emulator import OPERATOR, Emulator, variables
 from .examples import commands, invocation_url
 from .external import LOCALSTACK, External, stack_name
 from .lint import TemplateFile
+from .parameters import Overrides
 from .project import KEEP_DAYS, STACK, Builder, Project
 from .seed import Seed
 from .skip import Skip, milliseconds
@@ -45,6 +46,9 @@ def main(builder: Builder | None = None, local: Path = LOCAL) -> None:
     try:
         if is_command:
             _command(options, local)
+        elif options.lint:
+            TemplateFile(options.template).check(is_strict=True)
+            say(f"{options.template} has no errors.")
         elif options.endpoint is not None:
             try:
                 _deploy(options, _builder(options, builder), local)
@@ -58,7 +62,7 @@ def main(builder: Builder | None = None, local: Path = LOCAL) -> None:
         else:
             _run(options, _builder(options, builder), local)
     except (RuntimeError, OSError, BotoCoreError, ClientError) as failure:
-        text = str(failure) if is_command else f"the project could not run: {failure}"
+        text = str(failure) if is_command or options.lint else f"the project could not run: {failure}"
         print(*map(printable, text.split("\n")), sep="\n", file=sys.stderr)
         sys.exit(2)
 
@@ -99,12 +103,14 @@ def _deploy(options: argparse.Namespace, builder: Builder, local: Path) -> None:
     """Deploys to the user's emulator, and ends."""
     external = _external(options)
     external.check()  # before the build, which takes minutes
-    template = TemplateFile(options.template).check()
+    template, overrides = TemplateFile(options.template).check(), Overrides(options.parameter_overrides)
+    overrides.check(template)
     examples, seed = _examples(options, template), options.seed and Seed(options.seed)
     local.mkdir(parents=True, exist_ok=True)
     binaries = lambda_build.build(builder, list(itertools.chain(*template.binaries())), local / "package")
-    template.keep_rows(KEEP_DAYS)
-    names = external.deploy(template, binaries, seed)
+    template.keep_rows(KEEP_DAYS, overrides.values)
+    with overrides.masked_errors():
+        names = external.deploy(template, binaries, seed, overrides.of(template))
     routes = external.routes(template, names)
     exports = _write_exports(local / "localstack.sh", variables(external.endpoint) | {"ONCEBOX_STACK": external.name})
     lines = [f"The stack {external.name} runs at {external.endpoint}.", f"  For aws and oncebox:  source {exports}"]
@@ -119,10 +125,11 @@ def _deploy(options: argparse.Namespace, builder: Builder, local: Path) -> None:
 
 def _run(options: argparse.Namespace, builder: Builder, local: Path) -> None:
     file = TemplateFile(options.template)
-    template = file.check()
+    template, overrides = file.check(), Overrides(options.parameter_overrides)
+    overrides.check(template)
     examples = _examples(options, template)
     with Emulator(local, is_development=True) as emulator, Watcher() as watcher:
-        project = Project(emulator, local, file, builder, options.seed and Seed(options.seed), options.verbose)
+        project = Project(emulator, local, file, overrides, builder, options.seed and Seed(options.seed), options.verbose)
         watcher.watch(*project.inputs())  # before the first build, which leaves minutes for an edit
         project.start(template)
         watcher.watch(*project.inputs())
@@ -184,11 +191,13 @@ def _options() -> argparse.Namespace:
     add("function", nargs="?", help="print a command that calls this function, instead of the examples of the template")
     add("input", nargs="?", default="{}", help="the JSON for that call")
     add("--template", type=Path, default="template.yaml", help="the SAM template (template.yaml)")
+    add("--parameter-overrides", nargs="+", action="extend", default=[], metavar="NAME=VALUE", help="values for the template's parameters")
     add("--binaries", type=Path, default=os.environ.get("BINARIES") or None, help="a folder with built functions, instead of cargo build")
     add("--seed", type=Path, metavar="FILE", help="a JSON file with a list of items for each table")
     add("--verbose", action="store_true", help="also print every log line, every written item and every filter")
     add("--endpoint", nargs="?", const=LOCALSTACK, metavar="URL", help=f"use an emulator that you run, by default {LOCALSTACK}")
     add("--stack", help="the name of the stack at this endpoint (that of the folder)")
+    add("--lint", action="store_true", help="only check the template, and fail if it has an error")
     add("--no-deploy", action="store_true", help="start only the emulator")
     add = parser.add_argument_group("while the project runs in another terminal").add_mutually_exclusive_group().add_argument
     add("--send", nargs=2, metavar=("CONSUMER", "FILE"), help="send a file to the queue of a consumer")

@@ -20,8 +20,8 @@ from . import stack
 from .binaries import Binaries
 from .clients import Json, clients
 from .conditions import simplify_conditions
-from .emulator import ARCHITECTURE, http
-from .permissions import OPERATOR_ROLE_ARN
+from .emulator import http
+from .parameters import OF_RUNNER
 from .portable import make_deletable, portable
 from .routes import Route, function_urls, routes
 from .seed import Seed
@@ -98,8 +98,7 @@ class External:
 
     def deploy(self, template: Template, binaries: Binaries, seed: Seed | None = None, parameters: dict[str, str] | None = None) -> Names:
         self.check()
-        known = {"Architecture": ARCHITECTURE, "OperatorRoleArn": OPERATOR_ROLE_ARN}
-        parameters = {name: value for name, value in known.items() if name in template.body.get("Parameters", {})} | (parameters or {})
+        parameters = {name: value for name, value in OF_RUNNER.items() if name in template.parameters} | (parameters or {})
         inputs = [parameters, [each.body for _, each in template.applications()], seed and seed.file.read_bytes()]
         fingerprint = hashlib.sha256(json.dumps(inputs, default=str).encode()).hexdigest().encode()
         if self._can_keep(fingerprint):

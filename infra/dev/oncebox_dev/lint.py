@@ -1,6 +1,7 @@
 """Checks a template before each deployment: its references, and then with cfn-lint and the rules of oncebox."""
 
 import os
+import re
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -13,7 +14,8 @@ HERE = Path(__file__).resolve().parent
 # The package has a copy of the rules, and a clone has them beside it.
 RULES = (HERE / "rules", HERE.parents[1] / "check")
 # Mistakes in the syntax, in dependencies and in the parameters of nested stacks. With other findings, the project can still run.
-FATAL = ("E0000", "E3004", "E3005", "E9127")
+FATAL = ("E0000", "E3004", "E3005", "E9127", "E9138")
+ERROR = re.compile(r":\d+: E\d+ ")  # in a finding, which can also be a warning
 WRONG_SHAPE = (AttributeError, TypeError, KeyError)  # what reading a half-written resource raises
 LENGTH = 400
 
@@ -34,8 +36,8 @@ class TemplateFile:
         """A refused template counts as changed, because the repair can be a file that did not exist."""
         return not self._is_valid or self._contents != _contents(self.files)
 
-    def check(self) -> Template:
-        """Prints the findings, and returns the template if it can be deployed."""
+    def check(self, is_strict: bool = False) -> Template:
+        """Prints the findings, and returns the template if it can be deployed. If `is_strict`, it must have no error at all."""
         self._contents, self._is_valid = _contents(self.files), False
         try:
             template = Template.read(self._path)
@@ -54,7 +56,7 @@ class TemplateFile:
             raise RuntimeError("the template has a key without a value, or without a space after its colon") from error
         _refuse(broken)
         fatal, others = _lint(self._path)
-        _refuse(fatal)
+        _refuse(fatal + others if is_strict and any(ERROR.search(each) for each in others) else fatal)
         say(*others)
         self._is_valid = True
         return template
@@ -80,7 +82,8 @@ def _lint(file: Path) -> tuple[list[str], list[str]]:
 
 
 def _finding(file: Path, line: int, text: str) -> str:
-    return f"{os.path.relpath(file)}:{line}: {shortened(text, LENGTH)}"
+    is_cycle = text.startswith("E9138")  # its remedy comes after any number of members
+    return f"{os.path.relpath(file)}:{line}: {text if is_cycle else shortened(text, LENGTH)}"
 
 
 def _contents(files: list[Path]) -> dict[Path, bytes | None]:

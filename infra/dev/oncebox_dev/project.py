@@ -15,9 +15,10 @@ from . import stack
 from .agreement import disagreements
 from .binaries import Installed
 from .clients import clients
-from .emulator import ARCHITECTURE, Emulator, variables
+from .emulator import Emulator, variables
 from .lint import TemplateFile
-from .permissions import OPERATOR_ROLE_ARN, Decisions, create_operator
+from .parameters import Overrides
+from .permissions import Decisions, create_operator
 from .routes import Route, routes
 from .seed import Seed
 from .story import Story
@@ -35,8 +36,11 @@ class Builder(Protocol):
 
 
 class Project:
-    def __init__(self, emulator: Emulator, local: Path, file: TemplateFile, builder: Builder, seed: Seed | None, verbose: bool) -> None:
+    def __init__(
+        self, emulator: Emulator, local: Path, file: TemplateFile, overrides: Overrides, builder: Builder, seed: Seed | None, verbose: bool
+    ) -> None:
         self._emulator, self._local, self._file, self._builder, self._seed = emulator, local, file, builder, seed
+        self._overrides = overrides
         self._aws = clients(emulator.endpoint)
         self._installed = Installed(emulator.folder / "functions", emulator.folder / "functions")
         self._story, self._decisions = Story(emulator.journal, verbose), Decisions(emulator.permission_log)
@@ -71,7 +75,9 @@ class Project:
         _attempt(self._reload_seed, "Its other items may be missing too")
 
     def _check(self) -> None:
-        self._next = self._file.check()
+        template = self._file.check()
+        self._overrides.of(template)
+        self._next = template
 
     def _reload_stack(self) -> None:
         assert self._next
@@ -125,11 +131,11 @@ class Project:
         # Nothing is installed before all has compiled, because the new code can need the new template.
         for name, file in list(self._builder.build(binaries, quiet)):
             self._installed.install(name, file)
-        template.keep_rows(KEEP_DAYS)
+        template.keep_rows(KEEP_DAYS, self._overrides.values)
         self._next = None  # a deployment that fails is not repeated before the template changes
-        known = {"Architecture": ARCHITECTURE, "OperatorRoleArn": OPERATOR_ROLE_ARN}
-        parameters = {name: value for name, value in known.items() if name in template.body.get("Parameters", {})}
-        self.names, self._template = apply(self._aws, STACK, template, self._installed, parameters), template
+        self._story.secrets = self._overrides.secrets(template)
+        with self._overrides.masked_errors():
+            self.names, self._template = apply(self._aws, STACK, template, self._installed, self._overrides.of(template)), template
         stack.correct(self._aws, self.names)
         create_operator(self._aws, STACK)
         self._story.deployed(self.names, template.places())
@@ -164,7 +170,7 @@ class Project:
                 if name.endswith("_TABLE") and value and value.rpartition("/")[2] not in tables:
                     similar = difflib.get_close_matches(value.title(), logical_ids, 1, cutoff=0.5) or ["and the table's logical id"]
                     place = self._template.place(function, name)
-                    yield f"{place}: {name} is {value}, but no table has this name; use !Ref {similar[0]}"
+                    yield f"{place}: {name} is {self._overrides.masked(value)}, but no table has this name; use !Ref {similar[0]}"
 
 
 def _attempt(step: Callable[[], None], consequence: str) -> None:

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from .changes import Change, as_json, duration, short_id
 from .clients import Json
+from .parameters import masked
 from .stack import Names
 from .terminal import printable, say, shortened
 
@@ -41,6 +42,7 @@ class Story:
         self._commits: dict[str, list[Commit]] = defaultdict(list)  # by function, until its invocation ends
         self._lines: list[tuple[int, str]] = []  # with their positions, until they are printed
         self._said: set[str] = set()
+        self.secrets: list[str] = []  # which a function can log
 
     def deployed(self, names: Names, places: dict[str, str]) -> None:
         """Takes the names of a new deployment, and the file and line of each function. Lasting problems are then printed again."""
@@ -79,7 +81,7 @@ class Story:
 
     def _line(self, function: str, *parts: str, length: int = LINE_LENGTH) -> str:
         width = max((len(name) for name in self._places if not name.startswith("outbox-")), default=0)
-        line = printable("  ".join(filter(None, (function.ljust(width), *parts))))
+        line = printable(masked("  ".join(filter(None, (function.ljust(width), *parts))), self.secrets))
         # An error ends with its cause.
         return line if self._verbose else shortened(line, length, end=length // 2 if length == ERROR_LENGTH else 0)
 
@@ -110,7 +112,7 @@ class Story:
         if error and (found := CANNOT_START.match(error)):
             reason = "; ".join(_text(each).removeprefix("the function cannot start: ") for each in _log(found[1] or error))
             place = f"{self._places[function]}: " if function in self._places else ""
-            yield from self._once(printable(f"{place}{function} cannot start: {reason}"))
+            yield from self._once(printable(f"{place}{function} cannot start: {masked(reason, self.secrets)}"))
             return
         verdicts: dict[str, list[Json]] = defaultdict(list)
         calls: dict[str, list[str]] = defaultdict(list)

@@ -60,6 +60,10 @@ class Template:
                     raise RuntimeError(f"{name} in {path} needs the parameter Shared, or else {', '.join(missing)}")
         return cls(body, nested, path, text)
 
+    @property
+    def parameters(self) -> dict[str, Json]:
+        return {name: each if isinstance(each, dict) else {} for name, each in (self.body.get("Parameters") or {}).items()}
+
     def resources(self, *types: str) -> Iterator[tuple[str, Json]]:
         """Yields the logical id and the definition of each resource of these types, also from nested applications."""
         yield from ((name, each) for name, each in self.body["Resources"].items() if each["Type"] in types)
@@ -75,15 +79,16 @@ class Template:
     def files(self) -> list[Path]:
         return [each.path for _, each in self.applications()]
 
-    def keep_rows(self, days: int) -> None:
+    def keep_rows(self, days: int, overrides: dict[str, str] | None = None) -> None:
         """Lets an outbox that would delete its published rows keep them."""
+        values = {name: each.get("Default") for name, each in self.parameters.items()} | (overrides or {})
         for name, nested in self.nested.items():
             properties = self.body["Resources"][name]["Properties"]
             given = properties.get("Parameters") or {}
             if "OutboxTable" in nested.body["Resources"] and "KeepDays" in nested.body.get("Parameters", {}):
                 value = given.get("KeepDays", 0)
                 if isinstance(value, dict):
-                    value = self.body.get("Parameters", {}).get(str(value.get("Ref")), {}).get("Default")
+                    value = values.get(str(value.get("Ref")))
                 if str(value) == "0":
                     properties["Parameters"] = given | {"KeepDays": days}
             nested.keep_rows(days)

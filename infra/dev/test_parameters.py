@@ -1,0 +1,83 @@
+"""`--parameter-overrides` and `--lint`, and the targets of the starter's Makefile that use them."""
+
+import re
+import shlex
+import shutil
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+from oncebox_dev.parameters import Overrides, masked
+from oncebox_dev.template import Template
+from test_dev import COMMAND, HERE, STARTER
+
+
+class Notations(unittest.TestCase):
+    def test_values_are_read_as_people_write_them(self):
+        for arguments, values in (
+            (["A=1", "B=two words"], {"A": "1", "B": "two words"}),
+            ([""" A=1  B="a b C=d" D='x "y"' """], {"A": "1", "B": "a b C=d", "D": 'x "y"'}),
+            (['ParameterKey=A,ParameterValue=x,y ParameterKey=B,ParameterValue="a b"'], {"A": "x,y", "B": "a b"}),
+            (["A=YQ== B=$x${y}#z C=it's D= E=''"], {"A": "YQ==", "B": "$x${y}#z", "C": "it's", "D": "", "E": ""}),
+            ([r'A="say \"hi\"" B=a\ C=d E=c:\new'], {"A": 'say "hi"', "B": "a C=d", "E": r"c:\new"}),
+            (['A={"a": ["b c"]}\nB="two\nlines"'], {"A": '{"a": ["b c"]}', "B": "two\nlines"}),
+            (["A=1", "", "A=2"], {"A": "2"}),
+        ):
+            with self.subTest(arguments):
+                self.assertEqual(Overrides(arguments).values, values)
+
+    def test_another_notation_is_refused_without_its_text(self):
+        for text in ("hunter2", "=hunter2", "A: hunter2", "ParameterKey=A ParameterValue=hunter2"):
+            with self.subTest(text), self.assertRaisesRegex(RuntimeError, "write them like") as raised:
+                Overrides([text])
+            self.assertNotIn("hunter2", str(raised.exception))
+
+    def test_a_value_is_masked_in_every_kind_of_quotes_but_not_inside_of_a_word(self):
+        self.assertEqual(masked(r"""'a"b' "a\"b" 1 E1001""", ['a"b', "1", ""]), """'****' "****" **** E1001""")
+
+
+class Project(unittest.TestCase):
+    def setUp(self):
+        self.folder = shutil.copytree(STARTER, Path(self.enterContext(tempfile.TemporaryDirectory())) / "shop")
+        self.file = self.folder / "template.yaml"
+        rules = re.search(r"(?ms)^DEV :=.*", (STARTER / "Makefile").read_text())[0]
+        (self.folder / "Makefile").write_text(f"RUNNER := any\n{rules}")
+
+    def edit(self, old, new):
+        self.file.write_text(self.file.read_text().replace(old, new, 1))
+
+    def make(self, script, *arguments, **variables):
+        runner = self.folder / ".local/runner/bin/oncebox-dev"
+        runner.parent.mkdir(parents=True, exist_ok=True)
+        runner.write_text(f"#!/bin/sh\n{script}\n")
+        runner.chmod(0o755)
+        environment = {"PATH": "/usr/bin:/bin", "PYTHONPATH": str(HERE)} | variables
+        return subprocess.run([shutil.which("make"), *arguments], cwd=self.folder, env=environment, capture_output=True, text=True)
+
+    def test_make_passes_the_parameters_as_they_are_typed(self):
+        text = """A=$x$$y$(z B="it's, #1 = `2`" C=a\\b;c"""
+        for target in ("dev", "localstack"):
+            for arguments, variables in (([f"PARAMETERS={text}"], {}), ([], {"PARAMETERS": text})):
+                done = self.make('printf %s "$3"', target, *arguments, **variables)
+                self.assertEqual((done.stdout, done.stderr), (f"--parameter-overrides={text}", ""))
+
+    def test_a_missing_and_an_unknown_parameter_are_named_with_the_remedy(self):
+        self.edit("Parameters:\n", "Parameters:\n  Secret: { Type: String }\n")
+        template = Template.read(self.file)
+        self.assertRaisesRegex(RuntimeError, "PARAMETERS='Secret=VALUE'.* or add a Default", Overrides().check, template)
+        with self.assertRaisesRegex(RuntimeError, "has no parameter Secrte; correct PARAMETERS.*Secret, Architecture") as raised:
+            Overrides(["Secrte=hunter2"]).check(template)
+        self.assertNotIn("hunter2", str(raised.exception))
+
+    def test_make_lint_fails_for_an_error_but_not_for_a_warning(self):
+        runner = f'exec {shlex.join(COMMAND)} "$@"'
+        self.edit("Parameters:\n", "Parameters:\n  Secret: { Type: String, NoEcho: true }\n")
+        self.edit("    DependsOn: Publishing\n", "")
+        done = self.make(runner, "lint")
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertIn("W9131", done.stdout)
+        self.edit("Timeout: 5", "Timeout: 50")
+        done = self.make(runner, "lint")
+        self.assertNotEqual(done.returncode, 0)
+        self.assertRegex(done.stdout, r"template.yaml:\d+: E9105")
