@@ -199,4 +199,4 @@ class Mistakes(unittest.TestCase):
     def test_every_rule_has_a_mistake(self):
         listed = {str(mistake["lint"]) for mistake in CASES["mistakes"].values()}
         # These are about SAM and its files, not about a deployed system. test_route_cases.py has the mistakes of W9137.
-        self.assertEqual({rule.id for rule in RULES} - listed, {"W9121", "E9127", "W9133", "W9137"})
+        self.assertEqual({rule.id for rule in RULES} - listed, {"W9121", "E9127", "W9133", "W9137", "E9138"})

@@ -1,5 +1,7 @@
 """The mistakes that are found in a template before it is deployed."""
 
+import contextlib
+import io
 import shutil
 import tempfile
 import unittest
@@ -9,6 +11,7 @@ from botocore.exceptions import ClientError
 from oncebox_dev.binaries import Installed
 from oncebox_dev.clients import clients
 from oncebox_dev.emulator import Emulator
+from oncebox_dev.lint import TemplateFile
 from oncebox_dev.references import broken_references
 from oncebox_dev.stack import deploy
 from oncebox_dev.template import Template
@@ -58,6 +61,14 @@ class Mistakes(unittest.TestCase):
                 self.assertEqual(self.broken(self.read(FUNCTION % value)), [])
         for file in (STARTER / "template.yaml", ROOT / "infra/template.yaml", ROOT / "examples/tickets/template.yaml"):
             self.assertEqual([found for _, each in Template.read(file).applications() for found in self.broken(each)], [])
+
+    def test_a_circular_dependency_is_refused_with_its_remedy(self):
+        shutil.copytree(STARTER / "oncebox", self.folder / "oncebox")
+        function = "  ChargeOrderFunction:\n"
+        text = (STARTER / "template.yaml").read_text().replace(function, f"{function}    DependsOn: ChargeOrder\n")
+        with contextlib.redirect_stdout(io.StringIO()) as output, self.assertRaisesRegex(RuntimeError, "has a mistake"):
+            TemplateFile(self.read(text).path).check()
+        self.assertRegex(output.getvalue(), r"template.yaml:\d+: E9138 .*remove ChargeOrder from the DependsOn of ChargeOrderFunction")
 
     def test_a_misspelled_parameter_of_an_application_is_refused(self):
         shutil.copytree(STARTER / "oncebox", self.folder / "oncebox")

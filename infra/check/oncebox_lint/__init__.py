@@ -6,6 +6,7 @@ cfn-lint loads the rules that this module imports: `cfn-lint --append-rules once
 # ruff: noqa: F401
 from .alarms import alarm_namespace, missing_alarms, sweeper_alarm
 from .consumers import call_timeout, consumer_permissions
+from .cycles import circular_dependencies
 from .logs import log_groups
 from .mappings import concurrency, disabled, fifo_order, partial_failures, stream, stream_filter, stream_order
 from .notifications import alarm_actions, log_permission

@@ -33,6 +33,7 @@ class System:
     """The resources of a template and its nested stacks, and what they refer to."""
 
     def __init__(self, template: Json, file: Path) -> None:
+        self.template = template
         self.parameters = template.get("Parameters") or {}
         stack = Stack(template, file)
         self.resources, self.unreadable = dict(stack.resources()), stack.unreadable
