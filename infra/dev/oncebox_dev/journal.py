@@ -45,6 +45,11 @@ def invocation(function: Json, event: Any, result: Json) -> None:
     _append({"kind": "invocation", "function": function["config"]["FunctionName"], "event": event, **result})
 
 
+def mistake(function: Json, table: str, text: str) -> None:
+    """Records what a function does wrong with a table, which `text` calls by its full name."""
+    _append({"kind": "mistake", "function": function["config"]["FunctionName"], "table": table, "text": text})
+
+
 def _append(entry: Json) -> None:
     with _appending, open(os.environ["JOURNAL"], "a") as file:
         file.write(json.dumps(entry, default=str) + "\n")

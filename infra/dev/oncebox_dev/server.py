@@ -9,7 +9,7 @@ from ministack.app import main
 from ministack.services import cloudformation, eventbridge, lambda_svc, sqs
 from ministack.services.cloudformation import engine, provisioners
 
-from . import development, dynamodb_writes, iam, metrics, openapi
+from . import development, dynamodb_writes, iam, metrics, openapi, wrong_keys
 
 
 def limit_retry_delays(seconds: int) -> None:
@@ -129,6 +129,7 @@ if __name__ == "__main__":
     log_crashes()
     if os.environ.get("JOURNAL"):
         development.install()
+        wrong_keys.install()
     if longest := os.environ.get("LONGEST_RETRY_DELAY"):
         limit_retry_delays(int(longest))
     main()

@@ -66,6 +66,9 @@ class Story:
     def _tell(self, entry: Json) -> Iterator[str]:
         if entry["kind"] == "publication":
             yield from self._publication(entry)
+        elif entry["kind"] == "mistake":
+            text = entry["text"].replace(entry["table"], self._short(entry["table"]))
+            yield from self._once(f"{self._short(entry['function'])}  {text}")
         elif entry["kind"] == "write":
             function = self._short(entry["function"])
             changes = [Change.read(each, self._short(each["table"])) for each in entry["changes"]]
