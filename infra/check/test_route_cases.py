@@ -12,13 +12,14 @@ from test_timers import starter
 
 LINES = (Path(__file__).parent / "route_cases.txt").read_text().splitlines()
 CASES = [line.split(maxsplit=2) for line in LINES if line and not line.startswith("#")]
+ARN = "arn:aws:sns:us-east-1:123456789012:partner"
 DESTINATIONS = {"Topic": {"Type": "AWS::SNS::Topic"}, "Queue": {"Type": "AWS::SQS::Queue"}, "Bus": {"Type": "AWS::Events::EventBus"}}
 
 
-def problems(routes: Any) -> list[str]:
+def problems(routes: Any, default: Any = "") -> list[str]:
     """The problems of a template in which two functions have these routes."""
     function = {"Type": "AWS::Lambda::Function", "Properties": {"Environment": {"Variables": {"OUTBOX_TABLE": "outbox", "ROUTES": routes}}}}
-    parameters = {"Optional": {"Type": "String", "Default": ""}}
+    parameters = {name: {"Type": "String", "Default": default} for name in ("Given", "Second")}
     system = System({"Parameters": parameters, "Resources": DESTINATIONS | {"Relay": function, "Sweeper": function}}, Path("-"))
     return [message for _, message in destination_problems(system)]
 
@@ -46,10 +47,32 @@ class RouteCases(unittest.TestCase):
         ):
             self.assertEqual(problems({"Fn::Sub": routes}), [], routes)
 
-    def test_an_optional_destination_needs_a_condition(self) -> None:
-        routes = {"Fn::Sub": '{"*": ["${Topic}", "${Optional}"]}'}
-        self.assertEqual(problems({"Fn::If": ["HasOptional", routes, {"Fn::Sub": '{"*": ["${Topic}"]}'}]}), [])
-        self.assertEqual(len(problems(routes)), 1)
+    def test_a_default_that_the_deployment_replaces_is_accepted(self) -> None:
+        texts = (
+            "${Given}",
+            '{"*": ["${Topic}", "${Given}", "${Second}"]}',
+            '{"${Given}": ["${Topic}"], "${Second}": ["${Queue}"], "Order/${Given}": ["${Bus.Arn}"]}',
+            '{"*": ${Given}, "Order": [${Second}]}',
+            '{"*": ["arn:aws:sns:${AWS::Region}:${Given}:${Second}", "https://sqs.${Given}.amazonaws.com/${Second}/orders"]}',
+            '{"*": [{"to": "${Topic}", "max_bytes": ${Given}, "fair": "${Second}"}]}',
+        )
+        ways = [{"Ref": "Given"}, {"Fn::Sub": ['{"*": ["${To}"]}', {"To": {"Ref": "Given"}}]}, *({"Fn::Sub": each} for each in texts)]
+        ways += [{"Fn::Join": ["", ['{"', {"Ref": "Given"}, '": ["', {"Fn::Sub": "${Second}"}, '"]}']]}, {"Fn::If": ["IsSet", *ways[:2]]}]
+        for default in ("", " ", "none", "CHANGE_ME", "<topic>", "${TOPIC}", "{}", 0, "arn:aws:sqs:REGION:ACCOUNT:NAME", ARN):
+            for routes in ways:
+                self.assertEqual(problems(routes, default), [], (default, routes))
+
+    def test_a_placeholder_hides_no_other_mistake(self) -> None:
+        [problem] = problems({"Fn::Sub": '{"Order": ["${Given}"], "Claim*": ["${Topic}"]}'})
+        self.assertIn("Claim*", problem)
+
+    def test_other_defaults_are_still_checked_beside_a_placeholder(self) -> None:
+        added = f"\nParameters:\n  Empty: {{ Type: String, Default: '' }}\n  Partner: {{ Type: String, Default: '{ARN}' }}\n"
+        added += "  Route: { Type: String, Default: order }\n"
+        routes = """        Routes: !Sub '{"${Route}": ["OWN_TOPIC", "${Empty}", "${Partner}"]}'\n"""
+        found = check(starter(self, ("\nParameters:\n", added), ("Publishing: separate\n", f"Publishing: separate\n{routes}")))
+        self.assertCountEqual([rule for rule, _, _ in found], ["E9125", "W9137"])
+        self.assertIn(f"cannot send to {ARN}", str(found))
 
     def test_a_reference_does_not_hide_a_mistake(self) -> None:
         for to in ("${Queue.Arn}", "${Bus}", "${Topic.TopicName}", "arn:aws:sns:${AWS::Region}:a", {"to": "${Bus.Arn}", "fair": True}):

@@ -2,9 +2,10 @@
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
-from .nested import UNKNOWN, as_text
+from .nested import UNKNOWN, VARIABLE, as_text, from_text
 from .routes_json import BUS, OWN_TOPIC, QUEUE, TOPIC, InvalidRoutesError, RoutesJson
 from .rule import Problems
 from .system import System
@@ -20,21 +21,31 @@ def written_routes(system: System) -> Iterator[tuple[tuple[str, ...], RoutesJson
     for stack in system.interfaces():
         outbox = stack.prefix + stack.name
         if "RouteQueues" in as_dict(stack.template.get("Parameters")):
-            seen += [value for name, each in settings.items() if name.startswith(f"{outbox}/") for value in _values(system, each)]
-            for value in _values(system, as_dict(stack.arguments).get("Routes")):
-                yield (outbox, "Properties", "Parameters", "Routes"), RoutesJson(system, value, has_own_topic=True)
+            seen += [value for name, each in settings.items() if name.startswith(f"{outbox}/") for value in alternatives(each)]
+            routes = as_dict(stack.arguments).get("Routes")
+            for value in filter(None, alternatives(routes)):
+                yield (outbox, "Properties", "Parameters", "Routes"), _read(system, value, routes, has_own_topic=True)
     for function, setting in settings.items():
-        for value in _values(system, setting):
+        for value in filter(None, alternatives(setting)):
             if value not in seen:
                 seen.append(value)
-                yield (function, "Properties", "Environment", "Variables"), RoutesJson(system, value, has_own_topic=False)
+                yield (function, "Properties", "Environment", "Variables"), _read(system, value, setting, has_own_topic=False)
 
 
-def _values(system: System, setting: Any) -> Iterator[Any]:
-    """A branch of `!If` keeps its parameters, because the condition can exclude their defaults, such as an empty ARN."""
-    for written in filter(None, alternatives(setting)):
-        value = system.value(written)
-        yield written if "Fn::If" in as_dict(setting) and value != UNKNOWN else value
+def _read(system: System, value: Any, setting: Any, has_own_topic: bool) -> RoutesJson:
+    """Fills in each default that leaves the routes valid. Any other is a placeholder, which the deployment replaces.
+
+    A branch of `!If` keeps its parameters, because the condition can exclude their defaults.
+    """
+    if system.value(value) == UNKNOWN:
+        value = UNKNOWN
+    elif as_dict(value).keys() & {"Ref", "Fn::Sub"} and "Fn::If" not in as_dict(setting):
+        for name in VARIABLE.findall(as_text(value)):
+            filled = from_text(as_text(value).replace(f"${{{name}}}", as_text(system.value({"Ref": name}))))
+            with suppress(InvalidRoutesError):
+                RoutesJson(system, filled, has_own_topic).parse()
+                value = filled
+    return RoutesJson(system, value, has_own_topic)
 
 
 def destination_problems(system: System) -> Problems:
