@@ -48,14 +48,9 @@ def built(architecture: str) -> tuple[Path, str]:
 
 
 def requirements() -> str:
-    """Returns the emulator's environment without the emulator, and with awscrt, which boto3 needs for the credentials of `aws login`."""
-    return "".join(pin for name, pin in pins("emulator").items() if name not in UNUSED) + pins("sam")["awscrt"]
-
-
-def pins(environment: str) -> dict[str, str]:
-    """Returns the lines with the version and the hashes of each package."""
-    text = (bootstrap.REQUIREMENTS / f"{environment}.txt").read_text()
-    return {pin[1]: pin[0] for pin in re.finditer(r"(?m)^([\w-]+)==.*\n(?: +--hash.*\n)+", text)}
+    """Returns the pins of the emulator's environment, with their hashes, but without the emulator."""
+    pins = re.finditer(r"(?m)^([\w-]+)==.*\n(?: +--hash.*\n)+", (bootstrap.REQUIREMENTS / "emulator.txt").read_text())
+    return "".join(pin[0] for pin in pins if pin[1] not in UNUSED)
 
 
 def write(folder: Path, binaries: Path, build: str) -> Path:
