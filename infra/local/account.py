@@ -165,6 +165,8 @@ def signed_in() -> tuple[Clients, dict[str, str]]:
         raise RuntimeError("no Region is set; set AWS_REGION, such as AWS_REGION=eu-west-1") from error
     except NoCredentialsError as error:
         raise RuntimeError("there are no credentials; run `aws login` or `aws sso login`, and name its profile in AWS_PROFILE") from error
+    except account_session.REFUSALS as error:
+        raise RuntimeError(account_session.remedy(error)) from error
 
 
 def is_confirmed() -> bool:

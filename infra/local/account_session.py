@@ -3,8 +3,11 @@
 import os
 from collections.abc import Iterator
 
+from botocore.exceptions import ClientError, CredentialRetrievalError, LoginError, SSOError, TokenRetrievalError
 from botocore.session import Session
 
+# Asking AWS who the caller is needs no permission, so each of these errors is about the credentials.
+REFUSALS = (ClientError, CredentialRetrievalError, LoginError, SSOError, TokenRetrievalError)
 EXPIRING = """\
 Your credentials are in AWS_SESSION_TOKEN, so they cannot be renewed. If they expire during the run, nothing is deleted. Unless they last
 for three hours, unset them, and use a profile of `aws login` or `aws sso login`.
@@ -19,6 +22,12 @@ LOGIN = """\
 OTHER_REGION = """\
 your profile of `aws login` has the Region {home}, so its credentials cannot be renewed in {region}; set AWS_REGION={home}, \
 or run `aws configure set region {region}` and `aws login` for that profile"""
+
+
+def remedy(refusal: Exception) -> str:
+    unset = "unset AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, " if os.environ.get("AWS_ACCESS_KEY_ID") else ""
+    cause = str(refusal).strip().rstrip(".")
+    return f"could not sign in: {cause}; {unset}run `aws login` or `aws sso login`, and name its profile in AWS_PROFILE"
 
 
 def warnings() -> Iterator[str]:

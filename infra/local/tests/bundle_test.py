@@ -15,6 +15,7 @@ from oncebox_dev.clients import clients
 from oncebox_dev.emulator import ACCESS_KEY_ID, ACCOUNT, SECRET_ACCESS_KEY, Emulator, variables
 
 from .demo_test import SECONDS, names
+from .sign_in import SignIn
 from .unreliable import Unreliable
 
 BUNDLE = ROOT / "target" / "packages" / f"oncebox-check-{VERSION}.zip"
@@ -75,6 +76,14 @@ class Bundle(unittest.TestCase):
         self.assertRegex(report, r"\| the topic( \| [1-9]\d*){3} \|\n\| the effect of billing( \| [1-9]\d*){3} \|")
         self.assertNotRegex(report, rf"{ACCOUNT}|arn:|://")
         self.assertEqual(names(aws), before)
+
+
+class SignInFromBundle(SignIn, unittest.TestCase):
+    command = (Path(sys.executable).resolve(), BUNDLE)
+
+    @classmethod
+    def setUpClass(cls):
+        cls.folder = cls.enterClassContext(tempfile.TemporaryDirectory())
 
 
 if __name__ == "__main__":
