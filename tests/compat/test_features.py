@@ -27,6 +27,16 @@ class Features(unittest.TestCase):
         function = compile_file(HERE / "abort" / "main.rs", OUT / "abort" / "function", crates, "-Cpanic=abort")
         self.assertIn('panic = "unwind" under [profile.release]', subprocess.check_output(function, stderr=subprocess.STDOUT, text=True))
 
+    def test_the_release_build_of_the_functions_lacks_the_ways_to_sign_in_that_the_cli_has(self):
+        def features(*packages):
+            command = ["cargo", "tree", "--locked", "--edges=normal", "--invert=aws-config", "--depth=0", "--format={f}", *packages]
+            return set(subprocess.check_output(command, cwd=ROOT, text=True).strip().split(","))
+
+        of_people = {"credentials-login", "credentials-process", "sso"}
+        self.assertLessEqual(of_people, features("--package=oncebox-cli"))
+        # Like `cargo lambda build`, this takes the workspace's default members.
+        self.assertEqual(of_people & features(), set())
+
     def test_no_feature_of_a_release_is_gone(self):
         for folder in (sources(FIRST) / "shared", *(sources(commit) / "shared" / "oncebox" for commit in RELEASES)):
             self.assertLessEqual(set(Package(folder).features), set(Package(LIBRARY).features))
