@@ -13,8 +13,9 @@ import bootstrap
 if __name__ == "__main__":
     bootstrap.enter()
 
+from oncebox_dev import operations
 from oncebox_dev.clients import clients
-from oncebox_dev.stack import CAPABILITIES, WAIT, put
+from oncebox_dev.stack import CAPABILITIES, put
 
 STACK = "oncebox"
 TABLE_ARN = "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/"
@@ -34,16 +35,13 @@ def with_tables(node: Any, tables: dict[str, str]) -> Any:
 
 def main(options: argparse.Namespace) -> None:
     aws = clients(options.endpoint)
-    stacks = aws["cloudformation"]
-    template = stacks.get_template(StackName=STACK, TemplateStage="Original")["TemplateBody"]
+    template = aws["cloudformation"].get_template(StackName=STACK, TemplateStage="Original")["TemplateBody"]
     resources = template["Resources"] = with_tables(template["Resources"], dict(each.split("=") for each in options.table))
     for function in options.function:
         resources[function]["Properties"]["Environment"]["Variables"]["RESTORE_SPAN"] = options.span
     url = f"{options.endpoint}/{STACK}/{put(aws, STACK, json.dumps(template).encode())}"
-    given = stacks.describe_stacks(StackName=STACK)["Stacks"][0]["Parameters"]
-    parameters = [{"ParameterKey": each["ParameterKey"], "UsePreviousValue": True} for each in given]
-    stacks.update_stack(StackName=STACK, TemplateURL=url, Capabilities=CAPABILITIES, Parameters=parameters)
-    stacks.get_waiter("stack_update_complete").wait(StackName=STACK, WaiterConfig=WAIT)
+    parameters = [{"ParameterKey": name, "UsePreviousValue": True} for name in template.get("Parameters", ())]
+    operations.update(aws, STACK, TemplateURL=url, Capabilities=CAPABILITIES, Parameters=parameters)
 
 
 if __name__ == "__main__":

@@ -2,6 +2,7 @@
 
 A request without an answer may have been carried out, and is sent again. Every request of the check must therefore be safe to repeat.
 Orders have idempotency keys, `AuditQueue` deletes only what it has read, and `ALREADY_DONE` has the requests that AWS refuses to repeat.
+A request for a stack has a token, by which `oncebox_dev.operations` finds out whether it has run.
 """
 
 import contextlib
@@ -21,7 +22,7 @@ T = TypeVar("T")
 PATIENCE_SECONDS, PAUSE_SECONDS = 180, 2
 NO_ANSWER = (exceptions.ConnectionError, exceptions.HTTPClientError, exceptions.IncompleteReadError, OSError, HTTPException)
 # A part of each error. The check's names are random, so only its own earlier request can be the cause.
-ALREADY_DONE = {"CreateBucket": "BucketAlreadyOwnedByYou", "CreateStack": "AlreadyExistsException", "UpdateStack": "_IN_PROGRESS"}
+ALREADY_DONE = {"CreateBucket": "BucketAlreadyOwnedByYou"}
 
 _is_patient = False
 _given_up: dict[str, Exception] = {}  # the last error by service
@@ -35,7 +36,7 @@ class Unreachable(exceptions.BotoCoreError):
 def patient(aws: Clients) -> Iterator[None]:
     """Makes these clients and `answered` wait for the network."""
     global _is_patient
-    # The retries of boto3 cover neither the renewal of credentials nor the body of a function's response. Waiters use this method too.
+    # The retries of boto3 cover neither the renewal of credentials nor the body of a function's response.
     for service, client in aws.items():
         client._make_api_call = functools.partial(_request, service, client._make_api_call)
     _is_patient = True

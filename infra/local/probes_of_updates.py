@@ -7,6 +7,7 @@ from pathlib import Path
 import stack
 from oncebox_dev import stack as stacks
 from oncebox_dev.clients import Clients
+from oncebox_dev.operations import OperationError
 from oncebox_dev.stack import Names
 from probes import TEMPLATE, KnownFault, Probes, Result, event_row
 
@@ -26,24 +27,26 @@ class Updates(Probes):
 
     def _update(self, parameters: dict[str, str]) -> str:
         """Returns why the update failed."""
-        return "\n".join(f"{name}: {reason}" for name, reason in self._failures(parameters))
+        return "\n".join(self._outcome(parameters)[1])
 
     def _rolled_back(self, parameters: dict[str, str]) -> str:
         """Makes the same update with a resource that fails after all others."""
-        failures = self._failures(parameters | {"Fails": "true"})
-        status = self._aws["cloudformation"].describe_stacks(StackName=self._names.stack)["Stacks"][0]["StackStatus"]
-        if status == "UPDATE_ROLLBACK_COMPLETE" and "Failure" in dict(failures):
+        status, failures = self._outcome(parameters | {"Fails": "true"})
+        if status == "UPDATE_ROLLBACK_COMPLETE" and any(each.startswith("Failure: ") for each in failures):
             return ""
-        return "\n".join([f"the stack is {status}", *(f"{name}: {reason}" for name, reason in failures)])
+        return "\n".join([f"the stack is {status}", *failures])
 
-    def _failures(self, parameters: dict[str, str]) -> list[tuple[str, str]]:
+    def _outcome(self, parameters: dict[str, str]) -> tuple[str, list[str]]:
+        """Returns the status with which this update has ended, and its failures, also in nested stacks."""
         name = self._names.stack
         earlier = stack.failures(self._aws, name)
         try:
             self._names = stack.update(self._aws, name, TEMPLATE, self._packages, self._parameters | parameters)
-        except RuntimeError as error:
-            return [each for event, each in stack.failures(self._aws, name).items() if event not in earlier] or [(name, str(error))]
-        return []
+        except OperationError as error:
+            found = stack.failures(self._aws, name, error.events)
+            new = [f"{resource}: {reason}" for event, (resource, reason) in found.items() if event not in earlier]
+            return error.status, new or [f"{name}: {error}"]
+        return "UPDATE_COMPLETE", []
 
 
 class Filters(Updates):

@@ -3,16 +3,16 @@
 import contextlib
 import functools
 import socket
-import time
 from pathlib import Path
 
 from bootstrap import LOCAL
 from botocore.exceptions import BotoCoreError, ClientError
 from grants import grant_for_setting
+from oncebox_dev import operations
 from oncebox_dev import stack as stacks
 from oncebox_dev.binaries import Binaries
 from oncebox_dev.permissions import OPERATOR_ROLE_ARN
-from oncebox_dev.stack import WAIT, Names
+from oncebox_dev.stack import Names
 from oncebox_dev.template import Template
 from synthesized import as_sam
 
@@ -35,10 +35,14 @@ def update(aws: dict, stack: str, path: Path, binaries: Path, parameters: dict[s
     return stacks.update(aws, stack, template, Binaries(binaries, LOCAL / "package"), parameters)
 
 
-def failures(aws: dict, stack: str) -> dict[str, tuple[str, str]]:
-    """Returns the logical id and the reason of each failure by its event, also in nested stacks, whose parent omits the reason."""
+def failures(aws: dict, stack: str, events: list[dict] | None = None) -> dict[str, tuple[str, str]]:
+    """Returns the logical id and the reason of each failure by its event, also in nested stacks, whose parent omits the reason.
+
+    `events` replace those of the stack itself.
+    """
     pages = aws["cloudformation"].get_paginator("describe_stack_events").paginate(StackName=stack)
-    failed = [each for page in pages for each in page["StackEvents"] if each["ResourceStatus"].endswith("_FAILED")]
+    events = events or [each for page in pages for each in page["StackEvents"]]
+    failed = [each for each in events if each["ResourceStatus"].endswith("_FAILED")]
     nested = {each.get("PhysicalResourceId") for each in failed if each["ResourceType"] == "AWS::CloudFormation::Stack"}
     found = {}
     for each in filter(None, nested - {each["StackId"] for each in failed}):
@@ -81,11 +85,10 @@ def remove(aws: dict, stack: str) -> list[str]:
     def step():
         try:
             yield
-        except (BotoCoreError, ClientError) as error:
+        except (BotoCoreError, ClientError, RuntimeError) as error:
             if not isinstance(error, ClientError) or error.response["Error"]["Code"] not in GONE:
                 errors.append(str(error))
 
-    _wait_for_update(aws, stack)
     with step():
         delete_stack(aws, stack)
     # Logs and the queue of the audit begin with the stack's name too. For a minute, SQS still lists the queues that the stack had.
@@ -105,18 +108,7 @@ def remove(aws: dict, stack: str) -> list[str]:
 
 
 def delete_stack(aws: dict, stack: str) -> None:
-    aws["cloudformation"].delete_stack(StackName=stack)
-    aws["cloudformation"].get_waiter("stack_delete_complete").wait(StackName=stack, WaiterConfig=WAIT)
-
-
-def _wait_for_update(aws: dict, stack: str) -> None:
-    """CloudFormation refuses to delete a stack during an update."""
-    with contextlib.suppress(BotoCoreError, ClientError):  # the deletion reports what is wrong
-        for _ in range(WAIT["MaxAttempts"]):
-            status = aws["cloudformation"].describe_stacks(StackName=stack)["Stacks"][0]["StackStatus"]
-            if not (status.startswith("UPDATE_") and status.endswith("_IN_PROGRESS")):
-                return
-            time.sleep(WAIT["Delay"])
+    operations.delete(aws, stack)
 
 
 @functools.cache

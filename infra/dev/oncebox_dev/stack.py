@@ -5,13 +5,12 @@ import json
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from botocore.exceptions import ClientError, WaiterError
-
+from . import operations
 from .binaries import Binaries
 from .clients import Clients, Json
 from .template import CODE, LOCATION, Template, binary_name, free_name, has_inline_code
 
-WAIT = {"Delay": 1, "MaxAttempts": 3600}  # on AWS, an update of nested stacks and its rollback can take a long time
+WAIT = {"Delay": operations.PAUSE_SECONDS, "MaxAttempts": operations.POLLS}  # for the waiters of boto3
 CAPABILITIES = ["CAPABILITY_IAM", "CAPABILITY_NAMED_IAM", "CAPABILITY_AUTO_EXPAND"]
 MISSING = "unknown"  # the id that LocalStack gives to a resource whose type it lacks
 # Rewrites a template just before its upload. It also gets the parameters that are known, and whether the template is a nested one.
@@ -44,33 +43,19 @@ def deploy(
     region = aws["s3"].meta.region_name
     elsewhere = {} if region == "us-east-1" else {"CreateBucketConfiguration": {"LocationConstraint": region}}
     aws["s3"].create_bucket(Bucket=stack, **elsewhere)
-    return _apply(aws, "create", stack, upload(aws, stack, template, binaries, adapt, parameters), parameters, Tags=tags or [])
+    operations.create(aws, stack, **_request(upload(aws, stack, template, binaries, adapt, parameters), parameters), Tags=tags or [])
+    return names(aws, stack)
 
 
 def update(aws: Clients, stack: str, template: Template, binaries: Binaries, parameters: dict[str, str]) -> Names:
     """Updates a stack that `deploy` created."""
-    try:
-        return _apply(aws, "update", stack, upload(aws, stack, template, binaries), parameters)
-    except ClientError as error:
-        if "No updates are to be performed" not in str(error):
-            raise
-        return names(aws, stack)
-
-
-def _apply(aws: Clients, operation: str, stack: str, url: str, parameters: dict[str, str], **options: object) -> Names:
-    client = aws["cloudformation"]
-    values = [{"ParameterKey": name, "ParameterValue": value} for name, value in parameters.items()]
-    getattr(client, f"{operation}_stack")(StackName=stack, TemplateURL=url, Capabilities=CAPABILITIES, Parameters=values, **options)
-    try:
-        client.get_waiter(f"stack_{operation}_complete").wait(StackName=stack, WaiterConfig=WAIT)
-    except WaiterError as error:
-        events = client.describe_stack_events(StackName=stack)["StackEvents"]
-        # Without those of earlier deployments. The newest event is the first.
-        is_start = (each["LogicalResourceId"] == stack and each["ResourceStatus"] == f"{operation.upper()}_IN_PROGRESS" for each in events)
-        events = events[: next((position for position, found in enumerate(is_start) if found), len(events))]
-        reasons = [f"{each['LogicalResourceId']}: {each['ResourceStatusReason']}" for each in events if each.get("ResourceStatusReason")]
-        raise RuntimeError("\n".join([f"the stack was not {operation}d", *reasons])) from error
+    operations.update(aws, stack, **_request(upload(aws, stack, template, binaries), parameters))
     return names(aws, stack)
+
+
+def _request(url: str, parameters: dict[str, str]) -> Json:
+    values = [{"ParameterKey": name, "ParameterValue": value} for name, value in parameters.items()]
+    return {"TemplateURL": url, "Capabilities": CAPABILITIES, "Parameters": values}
 
 
 def upload(

@@ -16,6 +16,8 @@ from demo import TEMPLATES
 from stack import HTTP_TIMEOUT
 from up import running
 
+from .unreliable import Stale
+
 BINARIES = os.environ.get("BINARIES") or str(TARGET / "debug")
 SECONDS = 1800  # only against a hang; the demo itself ends when it makes no progress
 # Other programs read these.
@@ -49,13 +51,16 @@ def findings_of_doctor() -> list[dict]:
         return json.loads(done.stdout)["findings"]
 
 
-def demo_in_account() -> tuple[tuple[int, dict, str], dict, dict]:
-    """The emulator is the account, which has a stack of the same template already. Returns also what had a name before and after."""
-    with running("--binaries", BINARIES) as other:
+def demo_in_account() -> tuple[tuple[int, dict, str], dict, dict, set]:
+    """The emulator is the account, which has a stack of the same template already. Returns also what had a name before and after.
+
+    CloudFormation's first answers after each creation, update and deletion are stale.
+    """
+    with running("--binaries", BINARIES) as other, Stale(other.endpoint) as stale:
         before = names(other.aws)
         done = demo("", ACCOUNT="1", YES="1", ORDERS="20", QUIET_SECONDS="2", REPORT=os.devnull, AWS_ENDPOINT_URL=other.endpoint, AWS_REGION=other.region,
-                    AWS_ACCESS_KEY_ID=other.access_key_id, AWS_SECRET_ACCESS_KEY=other.secret_access_key)
-        return done, before, names(other.aws)
+                    AWS_ACCESS_KEY_ID=other.access_key_id, AWS_SECRET_ACCESS_KEY=other.secret_access_key, AWS_ENDPOINT_URL_CLOUDFORMATION=stale.endpoint)
+        return done, before, names(other.aws), set(stale.served)
 
 
 def names(aws: dict) -> dict[str, list[str]]:
@@ -82,12 +87,13 @@ class Demo(unittest.TestCase):
         cls.account, cls.findings, cls.cdk = account.result(), findings.result(), cdk.result()
 
     def test_in_an_account_everything_is_removed_and_other_stacks_stay(self):
-        (status, keys, text), before, after = self.account
+        (status, keys, text), before, after, stale = self.account
         self.assertEqual(status, 0, text)
         self.assertEqual((keys["orders"], keys["lost"], keys["double_applied"]), (20, 0, 0))
         self.assertIn("runs in account 000000000000", text)
         self.assertIn("ok      a timer fires and reaches its consumer", text)
         self.assertEqual(after, before)
+        self.assertEqual(stale, {"CreateStack", "UpdateStack", "DeleteStack"})
 
     def test_the_stack_of_cdk_works_too(self):
         status, keys, text = self.cdk

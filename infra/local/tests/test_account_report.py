@@ -29,7 +29,7 @@ class Redaction(unittest.TestCase):
 
     def test_only_the_known_fault_of_long_fifo_names_is_no_failure(self):
         for reason, verdict in (("The name of a FIFO queue can only include alphanumeric characters", "known"), ("denied", "FAILED")):
-            with mock.patch.object(Fifo, "_failures", return_value=[("Queue", reason)]):
+            with mock.patch.object(Fifo, "_outcome", return_value=("UPDATE_ROLLBACK_COMPLETE", [f"Queue: {reason}"])):
                 self.report.probe("long names", Fifo({}, None, 0, Path(), {})._long_names())
             self.assertIn(f"| long names | {verdict}: ", self.report.text())
             self.assertEqual(self.report.has_failures, verdict == "FAILED")

@@ -67,14 +67,14 @@ class Gaps(FakeTime):
         self.assertEqual(invoke(self.aws, "api", {}), 7)
 
     def test_a_request_that_was_carried_out_is_no_failure_but_a_denial_is(self):
-        for request, code, message in (
-            (self.aws["s3"].create_bucket, "BucketAlreadyOwnedByYou", ""),
-            (self.aws["cloudformation"].create_stack, "AlreadyExistsException", ""),
-            (self.aws["cloudformation"].update_stack, "ValidationError", "is in UPDATE_ROLLBACK_IN_PROGRESS state"),
-        ):
-            self.answer([REFUSED, *(ClientError({"Error": each}, "") for each in ({"Code": code, "Message": message}, {"Code": "Denied"}))])
-            request()
-            self.assertRaisesRegex(ClientError, "Denied", request)
+        self.answer([REFUSED, *(ClientError({"Error": {"Code": code}}, "") for code in ("BucketAlreadyOwnedByYou", "Denied"))])
+        self.aws["s3"].create_bucket()
+        self.assertRaisesRegex(ClientError, "Denied", self.aws["s3"].create_bucket)
+
+    def test_a_refused_update_does_not_count_as_done(self):
+        busy = ClientError({"Error": {"Code": "ValidationError", "Message": "is in UPDATE_IN_PROGRESS state"}}, "")
+        self.answer([REFUSED, busy])
+        self.assertRaisesRegex(ClientError, "UPDATE_IN_PROGRESS", self.aws["cloudformation"].update_stack)
 
     def test_only_the_check_in_an_account_waits_for_a_provider(self):
         answers = [URLError("refused")] * 31 + [TimeoutError(), IncompleteRead(b""), io.BytesIO(b'{"requests": []}')]
@@ -89,7 +89,7 @@ class Gaps(FakeTime):
         self.assertEqual(probes.Probes({}, None, 10)._eventually(lambda: self.sleep(60) or next(problems)), "")
 
     def test_a_long_gap_fails_no_probe_and_the_clean_up_waits_again(self):
-        self.down_until(network.PATIENCE_SECONDS + 60, {"Stacks": [{"StackStatus": "DELETE_COMPLETE"}], "logGroups": []})
+        self.down_until(network.PATIENCE_SECONDS + 60, {"StackEvents": [], "logGroups": []})
         done = mock.Mock()
         with self.assertRaises(network.Unreachable), account.removed_afterwards(self.aws, ("demo",), done):
             list(account.guarded("a claim", self.aws["cloudformation"].describe_stacks))

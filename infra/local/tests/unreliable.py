@@ -1,4 +1,4 @@
-"""A bad network in front of the emulator."""
+"""A bad network in front of the emulator, and a CloudFormation that is only eventually consistent."""
 
 import re
 import threading
@@ -6,6 +6,7 @@ import time
 from contextlib import closing, suppress
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import parse_qsl
 
 
 class Unreliable:
@@ -79,3 +80,53 @@ class Forward(BaseHTTPRequestHandler):
             self.wfile.write(answer[:-1] if is_lost else answer)
 
     do_GET = do_PUT = do_POST = do_DELETE = forward
+
+
+class Stale:
+    """An endpoint for CloudFormation alone. After each creation, update and deletion, some reads of that stack get the earlier answer.
+
+    `pattern` says which of the next reads of each kind are stale. `served` has the operation before each stale answer.
+    """
+
+    READS = ("DescribeStacks", "DescribeStackEvents")
+
+    def __init__(self, emulator, pattern=(True,)):
+        self.emulator, self.pattern, self.served, self._waiting = emulator.removeprefix("http://"), pattern, [], {}
+        self._server = ThreadingHTTPServer(("127.0.0.1", 0), Lag)
+        self._server.cloudformation = self
+        self.endpoint = f"http://127.0.0.1:{self._server.server_port}"
+
+    def __enter__(self):
+        threading.Thread(target=self._server.serve_forever, args=[0.02], daemon=True).start()
+        return self
+
+    def __exit__(self, *_):
+        self._server.shutdown()
+        self._server.server_close()
+
+    def answer(self, body, headers):
+        request = dict(parse_qsl(body))
+        action, stack = request["Action"], re.sub(r"arn:.*:stack/(.+)/.+", r"\1", request.get("StackName", ""))
+        if action in ("CreateStack", "UpdateStack", "DeleteStack"):
+            for read in self.READS:
+                earlier = self._send(f"Action={read}&StackName={stack}", headers)
+                self._waiting[read, stack] = [(action, earlier) if is_stale else None for is_stale in self.pattern]
+        elif (waiting := self._waiting.get((action, stack))) and "NextToken" not in request and (stale := waiting.pop(0)):
+            self.served.append(stale[0])
+            return stale[1]
+        return self._send(body, headers)
+
+    def _send(self, body, headers):
+        with closing(HTTPConnection(self.emulator)) as emulator:
+            emulator.request("POST", "/", body, {name: headers[name] for name in ("Authorization", "Content-Type")})
+            response = emulator.getresponse()
+            return response.status, response.read()
+
+
+class Lag(BaseHTTPRequestHandler):
+    def do_POST(self):
+        status, answer = self.server.cloudformation.answer(self.rfile.read(int(self.headers["Content-Length"])).decode(), self.headers)
+        self.send_response_only(status)
+        self.send_header("Content-Length", len(answer))
+        self.end_headers()
+        self.wfile.write(answer)
