@@ -11,18 +11,19 @@ from typing import Any, NoReturn
 from ministack.core import iam_evaluator, lambda_runtime
 from ministack.services import dynamodb, lambda_svc, sqs
 
-from . import iam, journal
+from . import iam, journal, updates
 from .journal import Json, Original, settings, wrap
 
 LOOK_SECONDS = 0.1
 FIRE_AGAIN_SECONDS = 30  # for a timer that a run has left behind
+ENDED = "ended_delivery"  # in a message, the receipt handle of the last delivery on which no function works any more
 
 _polling = threading.local()
-_in_flight: set[str] = set()  # the ids of the messages that functions are working on
 
 
 def install() -> None:
     journal.install()
+    updates.install()
     wrap(lambda_svc, "_run_sqs_batch", _batch)
     wrap(lambda_svc, "_execute_function", _invocation)
     wrap(lambda_svc, "_update_code", _new_code)
@@ -42,23 +43,32 @@ def _existence_first(original: Original, *arguments: Any, **options: Any) -> Any
     return None if iam.missing_table(options.get("resource_arn") or "".join(arguments[4:5])) else denial
 
 
-def _batch(original: Original, mapping: Json, function: Json, event: Json, *more: Any) -> Any:
-    messages = {each["messageId"] for each in event["Records"]}
-    _in_flight.update(messages)
-    _polling.is_queue = True
+def _batch(original: Original, mapping: Json, function: Json, event: Json, messages: list[Json], url: str, *more: Any) -> Any:
+    handles = [each["receipt_handle"] for each in messages]
+    _polling.batch = url, messages
     try:
-        return original(mapping, function, event, *more)
+        return original(mapping, function, event, messages, url, *more)
     finally:
-        _in_flight.difference_update(messages)
-        _polling.is_queue = False
+        _polling.batch = None
+        for message, handle in zip(messages, handles, strict=True):
+            message[ENDED] = handle
 
 
 def _invocation(original: Original, function: Json, event: Any) -> Json:
     result: Json = original(function, event)
-    if getattr(_polling, "is_queue", False) and not result.get("error"):
+    if (batch := getattr(_polling, "batch", None)) and not result.get("error"):
+        _undelete(*batch, _failures(result))
         result = _deliver_again(original, function, event, result)
     journal.invocation(function, event, result)
     return result
+
+
+def _undelete(url: str, messages: list[Json], failures: list[Json]) -> None:
+    """A consumer can delete finished messages itself. Their receipt handles must be valid in the second delivery too."""
+    with sqs._queues_lock:
+        waiting = (sqs._queues.get(url) or {}).get("messages", [])
+        ids = {each["id"] for each in waiting} | {each.get("itemIdentifier") for each in failures}
+        waiting[:0] = [each for each in messages if each["id"] not in ids]
 
 
 def _deliver_again(invoke: Original, function: Json, event: Json, first: Json) -> Json:
@@ -91,9 +101,10 @@ def _retry_now(function: str) -> None:
     """Ends the retry delays in the function's queues, because the new code may be the repair."""
     for mapping in (each for each in list(lambda_svc._esms.values()) if each["FunctionName"] == function):
         queue = sqs._queues.get(sqs._queue_url(mapping["EventSourceArn"].rpartition(":")[2])) or {}
-        for message in list(queue.get("messages", [])):
-            if message["receive_count"] and message["id"] not in _in_flight:
-                message["visible_at"] = 0
+        with sqs._queues_lock:
+            for message in queue.get("messages", []):
+                if message["receive_count"] and message.get(ENDED) == message["receipt_handle"]:
+                    message["visible_at"] = 0
 
 
 def _start(function: Json) -> None:
