@@ -227,7 +227,7 @@ class External:
             for url in function_urls(self.aws, function):
                 # LocalStack's own name for the URL would need a name server.
                 host = f"{url}.lambda-url.{self.aws['lambda'].meta.region_name}.localhost"
-                found += [Route(method, self.endpoint, path, host, function) for method, path in replaced.get(name, [("ANY", "/")])]
+                found += [Route(method, self.endpoint, path, host, function, name) for method, path in replaced.get(name, [("ANY", "/")])]
         return found
 
     def called_directly(self, names: Names) -> list[str]:

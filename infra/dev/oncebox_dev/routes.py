@@ -16,9 +16,11 @@ class Route(NamedTuple):
     path: str  # which can have variables, such as {id} or {proxy+}
     host: str = ""  # the header by which the emulator finds the route, if the URL is not enough
     function: str = ""  # only that of a function URL is known
+    name: str = ""  # the short name of that function
 
     def __str__(self) -> str:
-        return f"{self.method} {self.base}{self.path}" + (f" -H 'host: {self.host}'" if self.host else "")
+        host = f" -H 'host: {self.host}'" if self.host else ""
+        return f"{self.method} {self.base}{self.path}{host}" + (f"  # {self.name}" if self.name else "")
 
 
 def routes(aws: Clients, names: Names) -> Iterator[Route]:
@@ -41,8 +43,9 @@ def routes(aws: Clients, names: Names) -> Iterator[Route]:
             for stage in sorted({each["stageName"] for each in client.get_stages(restApiId=name)["item"]} - {"Stage"}):
                 for each in client.get_resources(restApiId=name, limit=500)["items"]:
                     yield from (Route(method, f"{base}/{stage}", each["path"]) for method in each.get("resourceMethods", {}))
-    for function in names.functions.values():
-        yield from (Route("ANY", f"{endpoint}/_aws/lambda-url/{each}", "/", function=function) for each in function_urls(aws, function))
+    for name, function in names.functions.items():
+        for each in function_urls(aws, function):
+            yield Route("ANY", f"{endpoint}/_aws/lambda-url/{each}", "/", function=function, name=name)
 
 
 def function_urls(aws: Clients, function: str) -> list[str]:
