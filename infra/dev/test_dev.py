@@ -55,11 +55,21 @@ while response := call("GET", "next"):
             open(body[9:] + ".started", "w").close()
             while not os.path.exists(body[9:]):
                 time.sleep(0.05)
+        if body == "delete me":
+            entries = [{"Id": "0", "ReceiptHandle": record["receiptHandle"]}]
+            sqs = HTTPConnection(os.environ["AWS_ENDPOINT_URL"].removeprefix("http://"))
+            request = json.dumps({"QueueUrl": record["eventSourceARN"].rpartition(":")[2], "Entries": entries})
+            sqs.request("POST", "/", request, {"x-amz-target": "AmazonSQS.DeleteMessageBatch"})
+            body = f"{len(json.load(sqs.getresponse())['Successful'])} deleted"
         print(VERSION, "got", body, "in delivery", record["attributes"]["ApproximateReceiveCount"], flush=True)
         failures += [{"itemIdentifier": record["messageId"]}] * (body == f"fails in {VERSION}")
     answer = {"statusCode": 200, "body": VERSION, "batchItemFailures": failures}
+    if "log_secret" in event:
+        print("the secret is", os.environ["SECRET"], flush=True)
+        answer["body"] = os.environ["SECRET"]
     call("POST", response.headers["Lambda-Runtime-Aws-Request-Id"] + "/response", json.dumps(answer)).read()
 """
+SECRET = """hunter2=$a ${B}, "c" it's"""
 ROUTES = """      Events:
         Post: { Type: HttpApi, Properties: { Path: /orders, Method: POST } }
         Rest: { Type: Api, Properties: { Path: /rest, Method: POST } }
@@ -119,8 +129,10 @@ class Dev(Running):
         cls.template = (folder / "template.yaml").read_text().replace("Timeout: 5", "Timeout: 200")
         cls.template = cls.template.replace("EventTypes:", "VisibilityTimeout: 1200\n        EventTypes:")
         cls.template = cls.template.replace("      Timeout: 30\n", f"      Timeout: 30\n{ROUTES}")
+        cls.template = cls.template.replace("Parameters:\n", "Parameters:\n  Secret: { Type: String, NoEcho: true }\n", 1)
+        cls.template = cls.template.replace("        ROUTES:", "        SECRET: !Ref Secret\n        ROUTES:")
         (folder / "template.yaml").write_text(cls.template)
-        cls.start(folder.parent)
+        cls.start(folder.parent, "--parameter-overrides", f"Secret={SECRET}")
 
     def save(self, name, text):
         """Saves as editors do, which replace the file."""
@@ -172,11 +184,32 @@ class Dev(Running):
     def test_the_printed_urls_reach_the_function(self):
         urls = re.findall(r"(?:POST|ANY) (http\S+)", self.greeting)
         self.assertEqual([self.post(url) for url in urls], [self.version()] * 3)
+        self.assertRegex(self.greeting, r"ANY http\S+/lambda-url/\S+  # place-order\n")
+
+    def test_a_parameter_outlasts_an_update_and_is_never_printed(self):
+        self.save("template.yaml", self.template.replace("NoEcho: true", "AllowedValues: [other]"))
+        self.assertIn("'Secret' value '****'", self.printed("Not reloaded"))
+        self.save("template.yaml", self.template.replace("MemorySize: 256", "MemorySize: 512"))
+        self.printed("Reloaded the template")
+        self.assertEqual(invoke(self.aws, self.names.functions["place-order"], {"log_secret": True})["body"], SECRET)
+        self.printed(r"the secret is \*{4}\n")
+        self.assertNotIn("hunter2", self.log.read_text())
+
+    def test_a_message_that_the_consumer_deletes_has_a_valid_handle_in_both_deliveries(self):
+        self.send("delete me")
+        self.assertEqual(re.findall(r"got (\d) deleted", self.printed("deleted in delivery 2")), ["1", "1"])
+
+    def test_a_denial_names_the_parameter_of_the_application(self):
+        self.save("template.yaml", self.template.replace("Role: !Ref ChargeOrderFunctionRole", "Role: !Ref PlaceOrderFunctionRole"))
+        self.printed(r"(?s)(?=.*Reloaded the template).*denied: .* the parameter Role of ChargeOrder \(template.yaml:\d+\)")
+        self.save("template.yaml", self.template)
+        self.printed("Reloaded the template")
 
     def test_a_change_of_the_template_is_checked_and_then_keeps_tables_and_queues(self):
         for old, new, cause in (
             ("!Ref AccountsTable", "!Ref AcountsTable", ".* no resource or parameter AcountsTable; did you mean AccountsTable"),
             ("Emits: Order", "Emits: [Order", "E0000"),
+            ("  ChargeOrderFunction:\n", "  ChargeOrderFunction:\n    DependsOn: Publishing\n", "E(3004|9138)"),
             ("Outputs:\n", "  New:\n    Type:\nOutputs:\n", "E3001"),
         ):
             self.save("template.yaml", self.template.replace(old, new))
@@ -211,7 +244,7 @@ class Dev(Running):
 
     def test_a_failed_update_leaves_the_project_running(self):
         self.save("template.yaml", self.template.replace("Outputs:\n", "  Odd: { Type: AWS::Nothing::Known }\nOutputs:\n"))
-        self.assertIn("AWS::Nothing::Known", self.printed("Not reloaded"))
+        self.assertIn("AWS::Nothing::Known", self.printed("(?s)Not reloaded.*If that fails too, restart"))
         self.load("afterwards")
         self.assertEqual(self.version(), "afterwards")
         self.save("template.yaml", self.template)
@@ -261,7 +294,7 @@ class Dev(Running):
 
         self.save("src/lib.rs", "mistake")
         self.save("seed.json", "{,}")
-        self.assertIn("seed.json:1: this is not JSON", self.run_command("--seed", "seed.json").stderr)
+        self.assertIn("seed.json:1: this is not JSON", self.run_command("--seed", "seed.json", "--parameter-overrides", "Secret=s").stderr)
         self.save("template.yaml", self.template.replace("OrdersTable.Arn", "OrderTable.Arn", 1))
         refused = self.run_command()
         self.assertEqual((refused.returncode, refused.stderr), (2, "the project could not run: the template has a mistake\n"))

@@ -12,6 +12,7 @@ from typing import Protocol
 from botocore.exceptions import ClientError
 
 from . import stack
+from .advice import Advice
 from .agreement import disagreements
 from .binaries import Installed
 from .clients import clients
@@ -27,6 +28,8 @@ from .terminal import say
 
 STACK = "oncebox"
 KEEP_DAYS = 7  # so that `oncebox trace` finds published events
+NEEDS_RESTART = "The emulator could not undo the update. Correct the template, and restart `make dev`, which loses the local data."
+MAY_NEED_RESTART = "Correct the template, and save it. If that fails too, restart `make dev`, which loses the local data."
 
 
 class Builder(Protocol):
@@ -62,7 +65,8 @@ class Project:
         return self._builder.sources, [*self._file.files, *built, *([self._seed.file] if self._seed else [])]
 
     def print_news(self) -> None:
-        say(*self._decisions.read())
+        advice = self._story.advice
+        say(*(advice.denial(line) if advice else line for line in self._decisions.read()))
         self._story.print_news()
 
     def reload(self) -> None:
@@ -84,12 +88,22 @@ class Project:
         known = self.routes
         try:
             self._deploy(stack.update, self._next, quiet=True)
-        except (RuntimeError, ClientError):
-            if not self._next:  # the code has compiled and is installed, so no function may stay on the old one
-                self._restart_all()
-            raise
+        except (RuntimeError, ClientError) as failure:
+            if self._next:
+                raise  # the code does not compile
+            raise RuntimeError(f"{failure}\n{MAY_NEED_RESTART if self._recover() else NEEDS_RESTART}") from failure
         self._report("the template")
         say(*(f"  {route}" for route in self.routes if route not in known))
+
+    def _recover(self) -> bool:
+        """Goes on with what the rollback has left, and returns whether the stack can take another update."""
+        try:
+            self.names = stack.names(self._aws, STACK)
+            stack.correct(self._aws, self.names)
+            self._restart_all()  # the new code is installed, so no function may stay on the old one
+            return str(self._aws["cloudformation"].describe_stacks(StackName=STACK)["Stacks"][0]["StackStatus"]).endswith("_COMPLETE")
+        except ClientError:
+            return False
 
     def _reload_code(self) -> None:
         was_broken, self._is_broken = self._is_broken, True
@@ -139,6 +153,7 @@ class Project:
         stack.correct(self._aws, self.names)
         create_operator(self._aws, STACK)
         self._story.deployed(self.names, template.places())
+        self._story.advice = Advice(template, stack.resources(self._aws, STACK))
         self._decisions.denials.clear()
         self.routes = list(routes(self._aws, self.names))
         settings = {name: self._settings(function) for name, function in self.names.functions.items()}

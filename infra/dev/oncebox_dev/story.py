@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from .advice import Advice
 from .changes import Change, as_json, duration, short_id
 from .clients import Json
 from .parameters import masked
@@ -43,6 +44,7 @@ class Story:
         self._lines: list[tuple[int, str]] = []  # with their positions, until they are printed
         self._said: set[str] = set()
         self.secrets: list[str] = []  # which a function can log
+        self.advice: Advice | None = None
 
     def deployed(self, names: Names, places: dict[str, str]) -> None:
         """Takes the names of a new deployment, and the file and line of each function. Lasting problems are then printed again."""
@@ -77,7 +79,10 @@ class Story:
             if self._verbose:
                 yield from (self._line(function, f"{each.table}: {as_json(each.old)} -> {as_json(each.new)}") for each in changes)
         else:
-            yield from self._invocation(self._short(entry["function"]), entry)
+            function = self._short(entry["function"])
+            yield from self._invocation(function, entry)
+            for remedy in self.advice.errors(f"{entry.get('log')} {entry.get('body')}") if self.advice else ():
+                yield from self._once(self._line(function, remedy, length=ERROR_LENGTH))
 
     def _short(self, name: str) -> str:
         return self._short_names.get(name, name)

@@ -126,9 +126,12 @@ class Template:
         """Returns the file and the line of a function's variable, or else of the function."""
         template, logical_id = self._functions().get(function, (self, ""))
         setting = ("Environment", "Variables", variable)
-        paths = [("Resources", logical_id, "Properties", *setting), ("Globals", "Function", *setting), ("Resources", logical_id)]
-        line = next(filter(None, (template._lines.get(path) for path in paths)), 1)
-        return f"{os.path.relpath(template.path)}:{line}"
+        resource = ("Resources", logical_id)
+        return template.place_of((*resource, "Properties", *setting), ("Globals", "Function", *setting), resource)
+
+    def place_of(self, *paths: tuple[str, ...]) -> str:
+        """Returns the file and the line of the first of these keys that exists."""
+        return f"{os.path.relpath(self.path)}:{next(filter(None, map(self._lines.get, paths)), 1)}"
 
     @cached_property
     def root(self) -> Node | None:

@@ -1,0 +1,110 @@
+"""Failed updates on the emulator of `make dev`, and the advice for the mistakes that deploy."""
+
+import re
+import shutil
+import tempfile
+import unittest
+from pathlib import Path
+from unittest import mock
+
+from botocore.exceptions import ClientError
+from oncebox_dev import stack
+from oncebox_dev.advice import Advice
+from oncebox_dev.binaries import Installed
+from oncebox_dev.clients import clients, depth
+from oncebox_dev.emulator import Emulator
+from oncebox_dev.template import Template
+from test_dev import STARTER
+
+TEMPLATE = (STARTER / "template.yaml").read_text().replace("Timers: 'false'", "Timers: 'true'")
+# The outputs come last, so every resource has changed when this fails.
+FAILS_LATE = ("Outputs:\n", "Outputs:\n  Wrong: { Value: [a] }\n")
+IN_ROLE, FORBIDDEN = "allow it with this ARN in the policies of its role", "a policy of the resource denies it"
+
+
+class Deployed(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+        cls.enterClassContext(mock.patch.dict(stack.WAIT, Delay=0.2))
+        shutil.copytree(STARTER / "oncebox", cls.folder / "oncebox")
+        cls.binaries = Installed(cls.folder, cls.folder)
+        for source in STARTER.glob("src/bin/*.rs"):
+            cls.binaries.install(source.stem, source)
+        cls.aws = clients(cls.enterClassContext(Emulator(cls.folder, is_development=True)).endpoint)
+        cls.names = stack.deploy(cls.aws, "shop", cls.edited(), cls.binaries, {})
+
+    @classmethod
+    def edited(cls, *edits):
+        text = TEMPLATE
+        for old, new in edits:
+            assert old in text, old
+            text = text.replace(old, new)
+        (cls.folder / "template.yaml").write_text(text)
+        return Template.read(cls.folder / "template.yaml")
+
+    def update(self, *edits):
+        return stack.update(self.aws, "shop", self.edited(*edits), self.binaries, {})
+
+    def test_a_cycle_is_refused_with_only_its_members(self):
+        with self.assertRaises(ClientError) as raised:
+            self.update(("  ChargeOrderFunction:\n", "  ChargeOrderFunction:\n    DependsOn: Publishing\n"))
+        members = re.search("wait for each other: (.*);", str(raised.exception))[1].split(" -> ")
+        self.assertEqual(set(members), {"ChargeOrderFunction", "Publishing", "ChargeOrder"})
+        self.update(("MemorySize: 256", "MemorySize: 512"))
+
+    def test_a_failed_update_keeps_what_it_would_have_replaced_or_removed(self):
+        names, client = self.update(), self.aws["dynamodb"]
+        client.put_item(TableName=names.tables["accounts"], Item={"account_id": {"S": "a-1"}})
+        client.put_item(TableName=names.tables["timers"], Item={"pk": {"S": "Order#1"}, "sk": {"S": "a"}})
+        self.aws["sqs"].send_message(QueueUrl=names.queues["charge-order"], MessageBody="waits", DelaySeconds=900)
+        edits = (("account_id", "id"), ("Timers: 'true'", "Timers: 'false'"), ("EventTypes:", "QueueName: fixed\n        EventTypes:"))
+        self.assertRaisesRegex(RuntimeError, "not updated", self.update, *edits, FAILS_LATE)
+        names = self.update(("MemorySize: 256", "MemorySize: 300"))
+        self.assertEqual([client.scan(TableName=names.tables[each])["Count"] for each in ("accounts", "timers")], [1, 1])
+        self.assertEqual(depth(self.aws, names.queues["charge-order"]), 1)
+
+    def test_a_copy_of_a_function_cannot_take_its_name(self):
+        copy = re.search(r"(?s)  PlaceOrderFunction:.*?(?=  PlaceOrderUrl:)", TEMPLATE)[0].replace("PlaceOrder", "Refund")
+        self.assertRaisesRegex(RuntimeError, "RefundFunction: .*another FunctionName", self.update, ("Outputs:\n", f"{copy}Outputs:\n"))
+        self.aws["lambda"].get_function(FunctionName=self.update().functions["place-order"])
+
+    def test_each_denial_names_its_parameter_and_application(self):
+        names = self.update()
+        advice = Advice(self.edited(), stack.resources(self.aws, "shop"))
+        queue, topic = f"arn:aws:sqs:r:0:{names.queues['charge-order'].rpartition('/')[2]}", names.topics["events"]
+        tables = {name: f"arn:aws:dynamodb:r:0:table/{table}" for name, table in names.tables.items()}
+
+        def remedy(caller, action, resource, given=IN_ROLE, owner=None):
+            keys = f', for the keys ["{owner}#*"]' if owner else ""
+            line = f"denied: {names.functions.get(caller, caller)} has no permission for {action} on {resource}; {given}{keys}"
+            return advice.denial(line).partition("; ")[2]
+
+        def put(caller, table, owner):
+            return remedy(caller, "dynamodb:PutItem", tables[table], owner=owner)
+
+        line = TEMPLATE[: TEMPLATE.index("Emits:")].count("\n") + 1
+        for found, expected in (
+            (put("place-order", "outbox", "Invoice"), rf"^add Invoice to the parameter Emits of PlaceOrder \(.*template.yaml:{line}\)$"),
+            (put("charge-order", "timers", "Order"), "add Order to the parameter Emits of ChargeOrder"),
+            (put("charge-order", "inbox", "charge"), "write charge, .* Name of ChargeOrder"),
+            (put("place-order", "inbox", "api"), "write api, .* IdempotentApi of PlaceOrder"),
+            (put("charge-order", "pending-calls", "charge-order"), "Tables.Outputs.* PendingCallsTable of ChargeOrder"),
+            (put("charge-order", "orders", "Order"), f"^{IN_ROLE}"),
+            (remedy("place-order", "sqs:SendMessage", queue, FORBIDDEN), "role of PlaceOrderFunction to .* Senders of ChargeOrder"),
+            (remedy("place-order", "sqs:SendMessage", queue), "separate AWS::IAM::Policy"),
+            (remedy("place-order", "sns:Publish", topic, FORBIDDEN), "Senders of Outbox"),
+            (remedy("outbox-relay", "sqs:SendMessage", queue, FORBIDDEN), "Outbox.Outputs.PublisherRoles to .* Senders of ChargeOrder"),
+            (remedy("outbox-relay", "sqs:SendMessage", queue), "RouteQueues of Outbox"),
+            (remedy("sns.amazonaws.com", "sqs:SendMessage", queue), "SenderTopics of ChargeOrder"),
+        ):
+            with self.subTest(expected):
+                self.assertRegex(found, expected)
+
+    def test_the_parameter_timers_is_named_only_while_timers_are_off(self):
+        source = (STARTER.parents[1] / "shared/oncebox/src/outbox/missing.rs").read_text()
+        timers, route = (re.search(rf'Self::{each} => "(.*)"', source)[1] for each in ("Timers", "Route"))
+        for edits, expected in (([("Timers: 'true'", "Timers: 'false'")], ["Timers", "Routes"]), ([], ["Routes"])):
+            self.update(*edits)
+            remedies = Advice(self.edited(*edits), stack.resources(self.aws, "shop")).errors(f"{timers}\n{route}")
+            self.assertEqual(re.findall(r"parameter (\w+) of Outbox", " ".join(remedies)), expected)
