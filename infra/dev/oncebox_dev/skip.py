@@ -15,6 +15,10 @@ PART = re.compile(r"(\d{1,9}(?:\.\d+)?) *(d(?:ays?)?|h(?:ours?|rs?)?|m(?:in(?:ut
 LOOK_SECONDS = 0.1
 FIRE_SECONDS = 60  # only against a firing function that does not work
 SETTLE_SECONDS = 15  # a message that takes longer is probably waiting for a retry
+FIXED_DATES = (
+    "A timer that a handler has set during the skip counts as a duration, because its row cannot tell that from a date.",
+    "If it is for a fixed date, it is now late by the time that was skipped before it was set. Skip further to fire it.",
+)
 
 
 def milliseconds(text: str) -> int:
@@ -56,6 +60,8 @@ class Skip:
         for each in timers:
             self._move(each, each["due"] - (total - skipped))
         say(f"Skipped {duration(total / 1000)}. Timers that fired: {fired}. Still waiting: {len(timers)}.")
+        if any(seen_at[each["event_id"]] for each in timers):
+            say(*FIXED_DATES)
 
     def _move(self, timer: Json, due_at: int) -> bool:
         """Returns false if the timer has fired, or was cancelled or scheduled again."""
