@@ -129,6 +129,10 @@ class Cycles(unittest.TestCase):
         with mock.patch.dict(sys.modules, {"samtranslator.parser.parser": None}):
             self.assertEqual(self.members(**resources, Other=function()), [{"Work", "Orders"}])
 
+    def test_sam_prints_nothing(self):
+        with self.assertNoLogs(level="WARNING"):
+            self.assertEqual(self.cycles(Quiet=function("Events: { Get: { Type: Api, Properties: { Path: /, Method: get } } }")), [])
+
     def test_sam_expands_our_templates_without_a_client(self):
         root = STARTER.parent.parent
         published = self.write(App=application("", "{ ApplicationId: 'arn:aws:serverlessrepo:::app', SemanticVersion: 1.0.0 }"))

@@ -1,6 +1,7 @@
 """Expands SAM's resources into those that CloudFormation deploys. cfn-lint leaves them as they are written."""
 
 import copy
+import logging
 from types import SimpleNamespace
 
 from .values import Json, as_dict
@@ -31,6 +32,7 @@ def _translated(template: Json) -> Json:
     from samtranslator.parser.parser import Parser
     from samtranslator.translator.translator import Translator
 
+    logging.getLogger("samtranslator").setLevel(logging.CRITICAL)  # it warns about its own metrics and feature toggles
     template = copy.deepcopy(template)
     as_dict(template.get("Globals")).pop("Function", None)  # its lists would be added twice
     for resource in filter(is_sam, template["Resources"].values()):
@@ -40,10 +42,7 @@ def _translated(template: Json) -> Json:
     # SAM needs some value for a parameter that names an alias.
     values = {name: name for name, each in as_dict(template.get("Parameters")).items() if "Default" not in each}
     translator = Translator({}, Parser(), boto_session=SimpleNamespace(region_name="us-east-1"))
-    try:
-        return as_dict(translator.translate(template, values)["Resources"])
-    finally:
-        translator.metrics.publish()  # to nowhere, but SAM prints a warning otherwise
+    return as_dict(translator.translate(template, values)["Resources"])
 
 
 def _package(kind: str, properties: Json) -> None:
