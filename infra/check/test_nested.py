@@ -206,7 +206,7 @@ class Nested(unittest.TestCase):
         file = self.starter("template.yaml", "Architecture: !Ref Architecture", "Architecture: !GetAtt Outbox.Outputs.Loop")
         with (file.parent / "oncebox" / "outbox.yaml").open("a") as outbox:
             outbox.write("  Loop: { Value: !Ref Architecture }\n")
-        self.assertEqual(check(file), [])
+        self.assertEqual([each[:2] for each in check(file)], [("E9138", "Outbox")])
 
     def test_stacks_of_cdk_are_followed_through_several_levels(self):
         file = self.starter("template.yaml", "Timeout: 5", "Timeout: 6").with_name("app.json")
