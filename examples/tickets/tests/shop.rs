@@ -136,6 +136,20 @@ fn invalid_requests_are_refused() {
 }
 
 #[test]
+fn an_invalid_quantity_is_named() {
+    for quantity in [json!(-2), json!(0), json!(1.5), json!(u64::MAX)] {
+        let mut order = order(2);
+        order["seats"]["quantity"] = quantity;
+        let api = tables(3)
+            .producer_function(reserve)
+            .when_requested(post("key-1", order))
+            .then_status(400)
+            .then_nothing_written();
+        assert!(api.body()["detail"].to_string().contains("quantity"));
+    }
+}
+
+#[test]
 fn seats_are_held_once() {
     with_reservation(3, "reserved")
         .function(inventory)
