@@ -112,7 +112,12 @@ class Deployments(Case):
             return done.stdout + done.stderr
 
         self.assertIn("has no stack my-shop", run("--send", "charge-order", "-"))
-        printed = run("--seed", "seed.json", "--binaries", self.folder)
+        text = (project / "template.yaml").read_text().replace("        ROUTES:", "        A: !Ref A\n        B: !Ref B\n        ROUTES:")
+        text = text.replace("Parameters:\n", "Parameters:\n  A: { Type: String }\n  B: { Type: String }\n", 1)
+        (project / "template.yaml").write_text(text)
+        printed = run("--seed", "seed.json", "--binaries", self.folder, "--parameter-overrides", 'A="$a, b=c" B=')
+        function = External(self.endpoint, "my-shop").aws["lambda"].get_function_configuration(FunctionName="my-shop-place-order")
+        self.assertEqual([function["Environment"]["Variables"][each] for each in "AB"], ["$a, b=c", ""])
         self.assertRegex(printed, rf"(?s)source .local/localstack.sh.*curl {re.escape(self.endpoint)}/.*\"order_id\"")
         self.assertIn("export ONCEBOX_STACK=my-shop\n", (project / ".local" / "localstack.sh").read_text())
         self.assertIn("Sent to charge-order", run("--send", "charge-order", "-"))
