@@ -1,8 +1,9 @@
-"""The commands of docs/getting-started.md: they create a project from templates/starter, test it, and deliver an event twice.
+"""The commands of docs/getting-started.md, which create a project from templates/starter, and the recipe of docs/how-to/webhook.md.
 
 Not named test_*.py, because it needs the built functions and compiles the project: `make test-all` runs it by name.
 """
 
+import hmac
 import json
 import os
 import re
@@ -10,6 +11,7 @@ import shutil
 import signal
 import subprocess
 import threading
+import time
 import unittest
 from pathlib import Path
 
@@ -22,6 +24,7 @@ SECONDS = 400  # only against a hang
 WORKSPACE = ROOT / "target" / "starter"
 # Without `--workspace`, Cargo would choose the features for the project alone.
 CARGO_TEST = "cargo test --offline --workspace --test orders"
+GETTING_STARTED, WEBHOOK = "getting-started.md", "how-to/webhook.md"
 
 
 def create_workspace() -> None:
@@ -48,59 +51,125 @@ def install_runner(project: Path) -> None:
     runner.chmod(0o755)
 
 
+def samples(page: str, language: str) -> list[str]:
+    return re.findall(rf"^```{language}\n(.*?)^```", (ROOT / "docs" / page).read_text(), re.MULTILINE | re.DOTALL)
+
+
+def insert_below(file: Path, heading: str, lines: str) -> None:
+    before, after = file.read_text().split(f"\n{heading}\n")
+    file.write_text(f"{before}\n{heading}\n{lines}{after}")
+
+
+def add_webhook(project: Path) -> None:
+    """Follows the page. This is the only place that compiles its Rust samples."""
+    [dependencies], [template] = samples(WEBHOOK, "toml"), samples(WEBHOOK, "yaml")
+    insert_below(project / "Cargo.toml", "[dependencies]", dependencies)
+    files = re.findall(r"^Create `(.+?)`", (ROOT / "docs" / WEBHOOK).read_text(), re.MULTILINE)
+    for file, code in zip(files, samples(WEBHOOK, "rust"), strict=True):
+        (project / file).write_text(code)
+    for section, lines in re.findall(r"^(\w+:)\n((?: .*\n)+)", template, re.MULTILINE):
+        insert_below(project / "template.yaml", section, lines)
+
+
+def charge(event_id: str, amount: int, **more: object) -> bytes:
+    """Returns a body that changes if it is parsed and written again."""
+    data = {"object": {"customer": "a-1", "amount": amount, "name": "Zoë"}}
+    event = {"id": event_id, "type": "charge.succeeded", "created": int(time.time()), "data": data, **more}
+    return json.dumps(event, indent=3, ensure_ascii=False).encode() + b"\r\n"
+
+
+def signature(body: bytes, secret: str = "local-secret") -> str:
+    return hmac.new(secret.encode(), body, "sha256").hexdigest()
+
+
+def post(url: str, body: bytes, *headers: str) -> int:
+    command = ["curl", url, "-s", "-o", os.devnull, "-w", "%{http_code}", "--data-binary", "@-", *(f"-H{each}" for each in headers)]
+    return int(subprocess.check_output(command, input=body))
+
+
 class Starter(unittest.TestCase):
-    def test_the_commands_of_getting_started(self):
-        page = (ROOT / "docs" / "getting-started.md").read_text()
-        create, run, test = re.findall(r"^```sh\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
-        output = re.findall(r"^```text\n(.*?)^```", page, re.MULTILINE | re.DOTALL)[1]
+    def setUp(self):
         # The project's relay and sweeper have the names of ours, so only the intermediate files are shared.
-        environment = os.environ | {"CARGO_BUILD_BUILD_DIR": str(TARGET), "CARGO_TARGET_DIR": str(WORKSPACE / "target"),
-                                    "BINARIES": str(WORKSPACE / "target" / "debug")}
-
-        def shell(script: str, folder: Path) -> None:
-            done = subprocess.run(["bash", "-ec", script], cwd=folder, env=environment, stdout=subprocess.PIPE,
-                                  stderr=subprocess.STDOUT, text=True)
-            self.assertEqual(done.returncode, 0, done.stdout)
-
+        self.environment = os.environ | {"CARGO_BUILD_BUILD_DIR": str(TARGET), "CARGO_TARGET_DIR": str(WORKSPACE / "target"),
+                                         "BINARIES": str(WORKSPACE / "target" / "debug")}
+        self.project = WORKSPACE / "shop"
         create_workspace()
-        shell(re.sub(r"(?m)^url=.*", "url=../oncebox", create), WORKSPACE)
-        project = WORKSPACE / "shop"
-        install_runner(project)
-        self.assertEqual(test, "cargo test\n")
-        shell(f"cargo fmt --check && {CARGO_TEST}", project)
+        self.shell(re.sub(r"(?m)^url=.*", "url=../oncebox", samples(GETTING_STARTED, "sh")[0]), WORKSPACE)
+        install_runner(self.project)
 
-        running = subprocess.Popen(["bash", "-ec", run], cwd=project, env=environment, stdout=subprocess.PIPE, text=True,
-                                   start_new_session=True)
-        stop = lambda: os.killpg(running.pid, signal.SIGTERM)
+    def test_the_commands_of_getting_started(self):
+        _, run, test = samples(GETTING_STARTED, "sh")
+        self.assertEqual(test, "cargo test\n")
+        self.shell(f"cargo fmt --check && {CARGO_TEST}")
+
+        self.start(run)
+        command = self.read("curl") + self.read("idempotency-key") + self.read("order_id")
+        self.shell(command)
+        self.assertEqual(self.read("emitted") + self.running.stdout.readline(), samples(GETTING_STARTED, "text")[1])
+        consumer = self.operate(command, "status")["consumers"][0]
+        self.assertEqual((consumer["name"], consumer["dead_letters"]), ("charge-order", 0))
+
+    def test_the_webhook_applies_each_signed_event_once_and_no_other(self):
+        add_webhook(self.project)
+        commands, curl = samples(WEBHOOK, "sh")
+        lint, run = commands.splitlines()
+        self.shell(f"cargo fmt --check && {CARGO_TEST} --no-run")
+        self.assertNotIn("template.yaml:", self.shell(lint))
+        settings = "AWS_REGION=none AWS_ACCESS_KEY_ID=none AWS_SECRET_ACCESS_KEY=none AWS_EC2_METADATA_DISABLED=true WEBHOOK_SECRET="
+        self.assertIn("WEBHOOK_SECRET is not set", self.shell(f'! {settings} "$BINARIES/webhook"'))
+
+        self.start(run)
+        url = re.search(r"http://\S+", self.read("webhook"))[0]
+        self.shell(f"url={url}\n{curl}")
+        self.assertEqual([self.read("payments ")], samples(WEBHOOK, "text"))
+        self.shell(f"url={url}\n{curl}")
+        self.assertRegex(self.read("payments "), "evt-1  duplicate$")
+
+        unsigned = charge("evt-2", 7000)
+        wrong = ("not hex", signature(unsigned)[:2], signature(unsigned, ""), signature(unsigned, "other"), signature(charge("evt-2", 70)))
+        for headers in ([], ["x-signature;"], *([f"x-signature: {each}"] for each in wrong)):  # curl sends `name;` without a value
+            self.assertEqual(post(url, unsigned, *headers), 401, headers)
+
+        # The next verdict and the balance show that none of those was sent. Lambda encodes a body of this type in base64.
+        first, again = charge("evt-3", 5, pending_webhooks=2), charge("evt-3", 5, pending_webhooks=1)
+        self.assertEqual(post(url, first, f"X-SIGNATURE: {signature(first).upper()}", "content-type: application/octet-stream"), 200)
+        self.assertRegex(self.read("payments "), "evt-3  applied, then duplicate .* 1250 -> 1255$")
+        self.assertEqual(post(url, again, f"x-signature: {signature(again)}", "content-type: application/json"), 200)
+        self.assertRegex(self.read("payments "), "evt-3  duplicate$")
+        self.assertEqual(self.operate(url, "doctor")["findings"], [])
+
+    def shell(self, script: str, folder: Path | None = None) -> str:
+        done = subprocess.run(["bash", "-ec", script], cwd=folder or self.project, env=self.environment, stdout=subprocess.PIPE,
+                              stderr=subprocess.STDOUT, text=True)
+        self.assertEqual(done.returncode, 0, done.stdout)
+        return done.stdout
+
+    def start(self, command: str) -> None:
+        """Runs `make dev` until the end of the test."""
+        self.running = subprocess.Popen(["bash", "-ec", command], cwd=self.project, env=self.environment, stdout=subprocess.PIPE,
+                                        text=True, start_new_session=True)
+        stop = lambda: os.killpg(self.running.pid, signal.SIGTERM)
         timer = threading.Timer(SECONDS, stop)
         timer.start()
-        try:
-            command = self.read(running, "curl") + self.read(running, "idempotency-key") + self.read(running, "order_id")
-            shell(command, project)
-            printed = self.read(running, "emitted") + running.stdout.readline()
-            self.assertEqual(printed, output)
-            consumer = self.status(command)["consumers"][0]
-            self.assertEqual((consumer["name"], consumer["dead_letters"]), ("charge-order", 0))
-        finally:
-            timer.cancel()
-            stop()
-            running.wait(60)
-            running.stdout.close()
+        for step in (self.running.stdout.close, lambda: self.running.wait(60), stop, timer.cancel):  # the last one runs first
+            self.addCleanup(step)
 
-    def status(self, command: str) -> dict:
-        """Returns what the operator's tool finds in the system to which the command sends an order."""
-        address = re.search(r"http://[\d.:]+", command)[0]
+    def operate(self, text: str, command: str) -> dict:
+        """Returns what the operator's tool finds in the system whose address is in the text."""
+        address = re.search(r"http://[\d.:]+", text)[0]
         variables = {"AWS_ENDPOINT_URL": address, "AWS_REGION": REGION, "AWS_ACCESS_KEY_ID": ACCESS_KEY_ID,
                      "AWS_SECRET_ACCESS_KEY": SECRET_ACCESS_KEY}
-        found = subprocess.run([TARGET / "debug" / "oncebox", "status", "--json"], env=variables, stdout=subprocess.PIPE)
+        found = subprocess.run([TARGET / "debug" / "oncebox", command, "--json"], env=variables, stdout=subprocess.PIPE)
         return json.loads(found.stdout)
 
-    def read(self, running: subprocess.Popen, text: str) -> str:
-        """Returns the next line with this text."""
-        for line in running.stdout:
+    def read(self, text: str) -> str:
+        """Returns the next line of `make dev` with this text."""
+        skipped = []
+        for line in self.running.stdout:
             if text in line:
                 return line
-        self.fail(f"`make dev` ended without {text!r}")
+            skipped.append(line)
+        self.fail(f"`make dev` ended without {text!r}:\n{''.join(skipped)}")
 
 
 if __name__ == "__main__":
