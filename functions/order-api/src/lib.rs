@@ -9,7 +9,7 @@
 //!
 //! Errors are returned as `application/problem+json` (RFC 9457).
 
-mod config;
+mod deprecated;
 mod domain;
 mod orders;
 mod problem;
@@ -27,10 +27,12 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use lambda_http::RequestExt;
+use oncebox::effect::Reads;
 use oncebox::inbox::{IdempotencyKey, InvalidIdempotencyKey};
 use oncebox::{ApiError, Caller, Commit, Env, Function};
 
-pub use config::Config;
+#[doc(hidden)]
+pub use deprecated::Config;
 use domain::NewOrder;
 use orders::{Order, Orders};
 use problem::Problem;
@@ -40,7 +42,7 @@ const MAX_BODY: usize = 16 * 1024;
 
 /// Wires the API.
 pub fn function(env: &Env) -> impl Function {
-    let orders = Orders::new(env.read(Config::read_from), env.database());
+    let orders = Orders::new(env);
     let place = post(place).fallback(async || Problem::method_not_allowed("POST"));
     let show = get(show).fallback(async || Problem::method_not_allowed("GET"));
     let routes = Router::new()
@@ -70,11 +72,12 @@ async fn place(
 }
 
 async fn show(
+    reads: Reads,
     caller: Result<Caller, ApiError>,
     State(orders): State<Arc<Orders>>,
     Path(id): Path<String>,
 ) -> Result<Json<Order>, Problem> {
-    let order = orders.find(&id, identified(caller)?.id()).await?;
+    let order = orders.find(&reads, &id, identified(caller)?.id()).await?;
     order.map(Json).ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "There is no such order"))
 }
 

@@ -1,23 +1,24 @@
-use aws_sdk_dynamodb::types::AttributeValue;
+use std::time::Duration;
+
 use axum::Json;
 use axum::body::{Body, to_bytes};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use oncebox::Commit;
-use oncebox::dynamodb::{Database, Item, StoreError, Table};
+use oncebox::config::Reader;
+use oncebox::consumer::HandlerError;
+use oncebox::dynamodb::Table;
+use oncebox::effect::Reads;
 use oncebox::event::Emit;
 use oncebox::outbox::{CommitError, Transaction};
 use oncebox::telemetry::redacted_message;
+use oncebox::{Commit, Env};
 use order_events::{OrderLine, OrderPlaced};
 use serde::{Deserialize, Serialize};
 
-use crate::Config;
 use crate::domain::NewOrder;
 use crate::problem::{FieldError, Problem};
 use crate::trace::Origin;
 
-/// The attribute with the client that placed the order.
-const PLACED_BY: &str = "placed_by";
 /// The attribute of an account with the client that can use it.
 const OWNED_BY: &str = "owned_by";
 /// Positions in the transaction.
@@ -28,11 +29,12 @@ const MAX_ID: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct Orders {
-    config: Config,
     orders: Table,
+    /// The table of `order-projection`.
+    statuses: Table,
     accounts: Table,
     stock: Table,
-    database: Database,
+    idempotency_window: Duration,
 }
 
 /// The response to a placed order, which is stored, so fields can be added but not removed.
@@ -51,26 +53,44 @@ struct OrderRow<'a> {
     version: u32,
 }
 
-/// An order as the API returns it.
-#[derive(Debug, Serialize)]
+/// An order as the API reads and returns it. Other programs write the table too, so an attribute can be missing. The
+/// client then gets `null`.
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Order {
     order_id: String,
-    account_id: String,
-    sku: String,
-    quantity: u64,
-    amount_cents: u64,
+    account_id: Option<String>,
+    sku: Option<String>,
+    quantity: Option<u64>,
+    amount_cents: Option<u64>,
+    #[serde(skip_serializing)]
+    placed_by: Option<String>,
     /// `null` until `order-projection` has processed the order.
+    #[serde(skip_deserializing)]
     status: Option<String>,
 }
 
+#[derive(Deserialize)]
+struct StatusRow {
+    status: Option<String>,
+}
+
+/// Reads how long an idempotency key is remembered.
+pub(crate) fn read_idempotency_window(settings: &mut Reader) -> Duration {
+    let days: u16 = settings.parse_or("IDEMPOTENCY_WINDOW_DAYS", 30);
+    if days == 0 {
+        settings.report("IDEMPOTENCY_WINDOW_DAYS", "is invalid: use at least 1");
+    }
+    Duration::from_secs(u64::from(days) * 86_400)
+}
+
 impl Orders {
-    pub(crate) fn new(config: Config, database: Database) -> Self {
+    pub(crate) fn new(env: &Env) -> Self {
         Self {
-            orders: Table::new(&config.orders_table, ["order_id"]),
-            accounts: Table::new(&config.accounts_table, ["account_id"]),
-            stock: Table::new(&config.stock_table, ["sku"]),
-            config,
-            database,
+            orders: env.table("ORDERS_TABLE", ["order_id"]),
+            statuses: env.table("ORDER_STATUS_TABLE", ["order_id"]),
+            accounts: env.table("ACCOUNTS_TABLE", ["account_id"]),
+            stock: env.table("STOCK_TABLE", ["sku"]),
+            idempotency_window: env.read(read_idempotency_window),
         }
     }
 
@@ -86,18 +106,25 @@ impl Orders {
     ) -> Result<Response, Problem> {
         let commit = commit
             .identified_by(serde_json::to_string(&order).map_err(|_| Problem::internal())?)
-            .remember_for(self.config.idempotency_window)
+            .remember_for(self.idempotency_window)
             .on_error(|error| problem(&error));
         let order_id = commit.new_id();
         let decide = async |_| {
-            let transaction = self.transaction(order, &order_id, client, origin);
+            let transaction = self.transaction(order, &order_id, client, origin, commit.now().as_millisecond());
             Ok((transaction, (StatusCode::CREATED, Json(Placed { order_id }))))
         };
         let response = commit.run(decide).await;
         if response.status() == StatusCode::CREATED { with_location(response, path).await } else { Ok(response) }
     }
 
-    fn transaction(&self, order: NewOrder, order_id: &str, client: &str, origin: &Origin) -> Transaction {
+    fn transaction(
+        &self,
+        order: NewOrder,
+        order_id: &str,
+        client: &str,
+        origin: &Origin,
+        created_at: i64,
+    ) -> Transaction {
         let account = self.accounts.item(&order.account_id).if_eq(OWNED_BY, client);
         // Orders of one article can conflict here, as they do when stock is reserved, and are then retried by the outbox.
         let article = self.stock.item(&order.sku).if_eq("price_cents", order.price_cents);
@@ -108,30 +135,21 @@ impl Orders {
             sku: order.sku,
             quantity: order.quantity,
         };
-        let created_at = self.database.now().as_millisecond();
         let insert = self.orders.insert(OrderRow { line: &line, placed_by: client, created_at, version: 1 });
         let event = Emit::new(&OrderPlaced { line }).sequence(1).cause(origin.cause(order_id));
         Transaction::new().apply(account).apply(article).apply(insert).emit(event)
     }
 
     /// Returns the order if `client` placed it.
-    pub(crate) async fn find(&self, id: &str, client: &str) -> Result<Option<Order>, Problem> {
+    pub(crate) async fn find(&self, reads: &Reads, id: &str, client: &str) -> Result<Option<Order>, Problem> {
         if id.len() > MAX_ID {
             return Ok(None);
         }
-        let key = || Item::from([("order_id".to_owned(), AttributeValue::S(id.to_owned()))]);
-        let busy = |error: StoreError| Problem::busy(redacted_message(&error));
-        let order = self.database.get(&self.config.orders_table, key()).await.map_err(busy)?;
-        let Some(order) = order.filter(|order| text(order, PLACED_BY) == client) else { return Ok(None) };
-        let status = self.database.get(&self.config.order_status_table, key()).await.map_err(busy)?;
-        Ok(Some(Order {
-            order_id: text(&order, "order_id"),
-            account_id: text(&order, "account_id"),
-            sku: text(&order, "sku"),
-            quantity: number(&order, "quantity"),
-            amount_cents: number(&order, "amount_cents"),
-            status: status.map(|status| text(&status, "status")),
-        }))
+        let busy = |error: HandlerError| Problem::busy(error.to_string());
+        let order: Option<Order> = reads.get_item(&self.orders, id).await.map_err(busy)?;
+        let Some(order) = order.filter(|order| order.placed_by.as_deref() == Some(client)) else { return Ok(None) };
+        let row: Option<StatusRow> = reads.get_item(&self.statuses, id).await.map_err(busy)?;
+        Ok(Some(Order { status: row.and_then(|row| row.status), ..order }))
     }
 }
 
@@ -167,12 +185,4 @@ fn problem(error: &CommitError) -> Problem {
         }
         _ => Problem::internal().because(cause),
     }
-}
-
-fn text(item: &Item, name: &str) -> String {
-    item.get(name).and_then(|value| value.as_s().ok()).cloned().unwrap_or_default()
-}
-
-fn number(item: &Item, name: &str) -> u64 {
-    item.get(name).and_then(|value| value.as_n().ok()).and_then(|text| text.parse().ok()).unwrap_or_default()
 }

@@ -1,6 +1,10 @@
+//! The names that earlier releases exported, for programs that still use them. The deployed function uses none of this file.
+
 use std::time::Duration;
 
 use oncebox::config::{ConfigError, Reader};
+
+use crate::orders::read_idempotency_window;
 
 /// The settings beside those of every router, read from environment variables.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,21 +24,13 @@ pub struct Config {
 impl Config {
     /// Reads the settings, or returns an error that lists every setting that is missing or invalid.
     pub fn read(mut reader: Reader) -> Result<Self, ConfigError> {
-        let config = Self::read_from(&mut reader);
-        reader.finish(config)
-    }
-
-    pub(crate) fn read_from(reader: &mut Reader) -> Self {
-        let days: u16 = reader.parse_or("IDEMPOTENCY_WINDOW_DAYS", 30);
-        if days == 0 {
-            reader.report("IDEMPOTENCY_WINDOW_DAYS", "is invalid: use at least 1");
-        }
-        Self {
+        let config = Self {
+            idempotency_window: read_idempotency_window(&mut reader),
             orders_table: reader.string("ORDERS_TABLE"),
             order_status_table: reader.string("ORDER_STATUS_TABLE"),
             accounts_table: reader.string("ACCOUNTS_TABLE"),
             stock_table: reader.string("STOCK_TABLE"),
-            idempotency_window: Duration::from_secs(u64::from(days) * 86_400),
-        }
+        };
+        reader.finish(config)
     }
 }
