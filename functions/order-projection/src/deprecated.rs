@@ -5,8 +5,10 @@ use std::sync::Arc;
 use oncebox::config::{ConfigError, Reader};
 use oncebox::consumer::{self, Consumer};
 use oncebox::dynamodb::Database;
+use oncebox::prelude::*;
+use order_events::{OrderPlaced, PaymentCaptured, PaymentDeclined, PaymentOverdue, StockRejected, StockReserved};
 
-use crate::{CONSUMER, with_handlers};
+use crate::{CONSUMER, set_status};
 
 /// Settings, read from environment variables.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,12 +28,25 @@ impl Config {
         };
         reader.finish(config)
     }
+
+    fn table(&self) -> Table {
+        Table::new(&self.order_status_table, ["order_id"])
+    }
 }
 
 /// Builds the consumer, or returns an error if it could not work with these settings.
 pub fn consumer(config: Config, database: Database) -> Result<Consumer<Arc<Config>>, consumer::BuildError> {
     let config = Arc::new(config);
-    let consumer =
-        Consumer::with_state(CONSUMER, database, Arc::clone(&config)).config(&config.consumer).retry_unhandled();
-    with_handlers(consumer, |config| &config.order_status_table).build()
+    Consumer::with_state(CONSUMER, database, Arc::clone(&config))
+        .config(&config.consumer)
+        .retry_unhandled()
+        .ignore([PaymentOverdue::TYPE])
+        .on(async |event: Message<OrderPlaced>, config: Arc<Config>| set_status(&event, &config.table(), "PLACED"))
+        .on(async |event: Message<StockReserved>, config: Arc<Config>| set_status(&event, &config.table(), "RESERVED"))
+        .on(async |event: Message<StockRejected>, config: Arc<Config>| set_status(&event, &config.table(), "REJECTED"))
+        .on(async |event: Message<PaymentCaptured>, config: Arc<Config>| set_status(&event, &config.table(), "PAID"))
+        .on(async |event: Message<PaymentDeclined>, config: Arc<Config>| {
+            set_status(&event, &config.table(), "DECLINED")
+        })
+        .build()
 }

@@ -35,7 +35,7 @@ fn status_is(status: &str, version: u32) -> impl FnOnce(&Item) {
 }
 
 #[test]
-fn every_event_sets_its_status() {
+fn every_event_sets_its_status_also_in_the_consumer_without_an_env() {
     let captured = PaymentCaptured { line: line(), capture_id: "c-1".into() };
     let declined = PaymentDeclined { line: line(), reason: "no funds".into() };
     for (event, status, version) in [
@@ -45,7 +45,9 @@ fn every_event_sets_its_status() {
         (SqsMessage::new(&captured).sequence(3), "PAID", 3),
         (SqsMessage::new(&declined).sequence(3), "DECLINED", 3),
     ] {
-        projection().when(event).then_applied().then_item("order_status", ["o-1"], status_is(status, version));
+        projection().when(event.clone()).then_applied().then_item("order_status", ["o-1"], status_is(status, version));
+        let without_env = given().consumer(|kit| consumer(Config::read(kit.settings()).unwrap(), kit.database()));
+        without_env.when(event).then_applied().then_item("order_status", ["o-1"], status_is(status, version));
     }
 }
 
@@ -89,13 +91,4 @@ fn an_unknown_event_waits_for_its_handler() {
         .when(SqsMessage::json("OrderAnnotated", "{}").sequence(2))
         .then_transient("no handler")
         .then_nothing_written();
-}
-
-#[test]
-fn the_consumer_without_an_env_applies_an_event_too() {
-    given().consumer(|kit| consumer(Config::read(kit.settings()).unwrap(), kit.database())).when(placed()).then_item(
-        "order_status",
-        ["o-1"],
-        status_is("PLACED", 1),
-    );
 }
