@@ -11,7 +11,7 @@ use oncebox::outbox;
 use oncebox::relay::Publisher;
 use provider_token::ProviderToken;
 
-use crate::{CONSUMER, capture, read_has_timers, read_key_lifetime};
+use crate::{CONSUMER, Settings, capture};
 
 /// Settings, read from environment variables.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,13 +33,14 @@ pub struct Config {
 impl Config {
     /// Reads the settings, or returns an error that lists every setting that is missing or invalid.
     pub fn read(mut reader: Reader) -> Result<Self, ConfigError> {
+        let Settings { key_lifetime, has_timers } = Settings::read(&mut reader);
         let config = Self {
             consumer: consumer::Config::read(&mut reader),
             outbox: outbox::Config::read(&mut reader),
             provider: http::Config::read(&mut reader, "PAYMENT"),
             token_secret: reader.string("PAYMENT_TOKEN_SECRET"),
-            key_lifetime: read_key_lifetime(&mut reader),
-            has_timers: read_has_timers(&mut reader),
+            key_lifetime,
+            has_timers,
         };
         reader.finish(config)
     }
@@ -54,12 +55,13 @@ pub fn consumer(
     publisher: impl FnOnce() -> Arc<dyn Publisher>,
 ) -> Result<Consumer<Arc<Config>>, consumer::BuildError> {
     let provider = config.provider.provider(transport).credentials(move || token.clone().headers());
+    let settings = Settings { key_lifetime: config.key_lifetime, has_timers: config.has_timers };
     let config = Arc::new(config);
     Consumer::with_state(CONSUMER, database.clone(), Arc::clone(&config))
         .config(&config.consumer)
         .retry_unhandled()
         .outbox(config.outbox.outbox_with_publisher(database, publisher))
         .http(provider)
-        .on(|event, config: Arc<Config>| capture(event, (config.key_lifetime, config.has_timers)))
+        .on(move |event, _: Arc<Config>| capture(event, settings))
         .build()
 }

@@ -29,31 +29,34 @@ const MAX_REASON: usize = 200;
 /// Wires the consumer, with the bearer token in the secret that `PAYMENT_TOKEN_SECRET` names.
 pub fn function(env: &Env) -> impl Function {
     let token = ProviderToken::from_secret(env.aws(), &env.setting::<String>("PAYMENT_TOKEN_SECRET"));
-    env.consumer(CONSUMER, (env.read(read_key_lifetime), env.read(read_has_timers)))
+    env.consumer(CONSUMER, env.read(Settings::read))
         .outbox(env.outbox())
         .http(env.provider("PAYMENT").credentials(move || token.clone().headers()))
         .on(capture)
 }
 
-/// Reads how long the provider remembers an idempotency key.
-fn read_key_lifetime(settings: &mut Reader) -> Duration {
-    Duration::from_secs(settings.parse_or("PAYMENT_KEY_LIFETIME_HOURS", 24_u64).saturating_mul(3600))
+#[derive(Clone, Copy)]
+struct Settings {
+    /// How long the provider remembers an idempotency key.
+    key_lifetime: Duration,
+    /// Whether the stack has a timers table, without which an order has no timeout to cancel.
+    has_timers: bool,
 }
 
-/// Reads whether the stack has a timers table.
-fn read_has_timers(settings: &mut Reader) -> bool {
-    !settings.parse_or("TIMERS_TABLE", String::new()).is_empty()
+impl Settings {
+    fn read(reader: &mut Reader) -> Self {
+        let hours: u64 = reader.parse_or("PAYMENT_KEY_LIFETIME_HOURS", 24);
+        let timers_table: String = reader.parse_or("TIMERS_TABLE", String::new());
+        Self { key_lifetime: Duration::from_secs(hours.saturating_mul(3600)), has_timers: !timers_table.is_empty() }
+    }
 }
 
-async fn capture(
-    event: Message<StockReserved>,
-    (key_lifetime, has_timers): (Duration, bool),
-) -> Result<HttpCall, HandlerError> {
+async fn capture(event: Message<StockReserved>, settings: Settings) -> Result<HttpCall, HandlerError> {
     let line = &event.line;
     let order = json!({ "order_id": line.order_id, "account_id": line.account_id, "amount_cents": line.amount_cents });
     let request = Request::post("/captures").json(&order)?;
-    let call = HttpCall::idempotent(request, key_lifetime).accept_status([DECLINED]);
-    Ok(call.then(move |response, _reads| emit_result(event.clone(), response, has_timers)))
+    let call = HttpCall::idempotent(request, settings.key_lifetime).accept_status([DECLINED]);
+    Ok(call.then(move |response, _reads| emit_result(event.clone(), response, settings)))
 }
 
 #[derive(Deserialize)]
@@ -69,11 +72,11 @@ struct Declined {
 async fn emit_result(
     event: Message<StockReserved>,
     response: Response,
-    has_timers: bool,
+    settings: Settings,
 ) -> Result<Effects, HandlerError> {
     let (line, sequence) = (event.line.clone(), event.next_sequence());
     let mut effects = Effects::new();
-    if has_timers {
+    if settings.has_timers {
         effects = effects.cancel::<PaymentOverdue>(&line.order_id, PaymentOverdue::TIMER);
     }
     if response.status() == DECLINED {
