@@ -38,5 +38,5 @@ pub use crate::inbox::spans::Spans;
 pub use doubts::Doubt;
 pub use losses::{LostWrite, UnmatchedRows};
 pub use lost::Lost;
-pub use procedure::{Consumers, Restore};
+pub use procedure::{Consumers, Found, Restore};
 pub use resent::Resent;

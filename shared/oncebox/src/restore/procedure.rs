@@ -39,6 +39,21 @@ pub trait Consumers {
     fn ask(&self, consumer: &str, request: &Request) -> impl Future<Output = Result<Vec<Answer>, Self::Error>>;
 }
 
+/// What consumers have answered about some messages. Several can be asked for at the same time.
+#[derive(Debug)]
+pub struct Found(Vec<Lost>);
+
+impl Found {
+    /// Asks all these consumers at the same time which events of their messages are lost.
+    ///
+    /// # Errors
+    /// Returns the error of a consumer that has not answered.
+    pub async fn ask<C: Consumers>(consumers: &C, messages: Vec<((&str, bool), Vec<Value>)>) -> Result<Self, C::Error> {
+        let answers = messages.into_iter().map(|(consumer, messages)| ask(consumers, consumer, messages));
+        Ok(Self(future::try_join_all(answers).await?.into_iter().flatten().collect()))
+    }
+}
+
 impl Restore {
     /// Asks a consumer which events of these messages are lost, and adds them. A message is a body or an SQS record.
     ///
@@ -50,7 +65,7 @@ impl Restore {
         (consumer, is_fifo): (&str, bool),
         messages: impl IntoIterator<Item = Value>,
     ) -> Result<(), C::Error> {
-        self.add(ask(consumers, (consumer, is_fifo), messages).await?);
+        self.add(Found(ask(consumers, (consumer, is_fifo), messages).await?));
         Ok(())
     }
 
@@ -63,13 +78,13 @@ impl Restore {
         consumers: &C,
         messages: Vec<((&str, bool), Vec<Value>)>,
     ) -> Result<(), C::Error> {
-        let answers = messages.into_iter().map(|(consumer, messages)| ask(consumers, consumer, messages));
-        self.add(future::try_join_all(answers).await?.into_iter().flatten());
+        self.add(Found::ask(consumers, messages).await?);
         Ok(())
     }
 
-    fn add(&mut self, events: impl IntoIterator<Item = Lost>) {
-        for event in events {
+    /// Adds the events. Call it in the order of the messages, which decides between events with the same time.
+    pub fn add(&mut self, found: Found) {
+        for event in found.0 {
             let Lost { consumer, answer, .. } = &event;
             if (answer.role != Role::Replaced
                 || self.replaced.insert((answer.items.clone(), answer.footprints.clone())))
