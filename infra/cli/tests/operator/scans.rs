@@ -165,11 +165,12 @@ async fn one_pass_over_the_inbox_serves_all_functions_of_a_restore() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn segments_read_each_row_once_whatever_is_known_about_the_size() {
-    for (bytes, mode, expected, cost) in [
-        (Some(4_096_000_000_u64), "PAY_PER_REQUEST", 8, "about 1000000 read units, and at least 83 s"),
-        (Some(4_096_000_000), "PROVISIONED", 2, "at least 8 min"),
-        (Some(0), "PAY_PER_REQUEST", 8, ""),
-        (None, "PAY_PER_REQUEST", 8, ""),
+    for (bytes, mode, warm, expected, cost) in [
+        (Some(4_096_000_000_u64), "PAY_PER_REQUEST", Some(12_000), 4, "about 1000000 read units, and at least 2 min"),
+        (Some(4_096_000_000), "PAY_PER_REQUEST", Some(50_000), 8, "at least 83 s"),
+        (Some(4_096_000_000), "PROVISIONED", Some(12_000), 2, "at least 8 min"),
+        (Some(0), "PAY_PER_REQUEST", None, 4, ""),
+        (None, "PAY_PER_REQUEST", None, 4, ""),
     ] {
         let (shop, segments) = (Shop::new(40), Arc::new(AtomicUsize::new(0)));
         let counted = Arc::clone(&segments);
@@ -179,6 +180,7 @@ async fn segments_read_each_row_once_whatever_is_known_about_the_size() {
                 (answer.output["Table"]["TableSizeBytes"], answer.is_denied) = (json!(bytes), bytes.is_none());
                 answer.output["Table"]["ProvisionedThroughput"]["ReadCapacityUnits"] = json!(4000);
                 answer.output["Table"]["BillingModeSummary"]["BillingMode"] = json!(mode);
+                answer.output["Table"]["WarmThroughput"]["ReadUnitsPerSecond"] = json!(warm);
             } else if call.input["Segment"].is_number() && call.input["ExclusiveStartKey"].is_null() {
                 counted.fetch_add(1, Ordering::Relaxed);
             }

@@ -7,8 +7,10 @@ use aws_sdk_dynamodb::types::{BillingMode, TableDescription};
 use crate::deployment::aws::Aws;
 use crate::wording;
 
-/// Read units a second. A new on-demand table can serve this many.
+/// Read units a second, however many more a table can serve.
 const MAX_PACE: usize = 12_000;
+/// The read units a second that a new on-demand table can serve.
+const NEW_TABLE_UNITS: usize = 12_000;
 /// Read units a second for each segment, which reads one partition at a time. This is half of what a partition can serve.
 const SEGMENT_PACE: usize = 1_500;
 /// A page ends at this size, before the filter.
@@ -32,6 +34,8 @@ pub(super) struct Capacity {
     is_index: bool,
     /// The provisioned read units, or the maximum of an on-demand table.
     max_units: Option<usize>,
+    /// The warm throughput: the read units a second that its partitions can serve without being split.
+    warm_units: Option<usize>,
 }
 
 impl Capacity {
@@ -48,17 +52,24 @@ impl Capacity {
                 (table.item_count, table.table_size_bytes, table.provisioned_throughput(), table.on_demand_throughput())
             }
         };
+        let warm = match described {
+            Some(one) => one.warm_throughput().and_then(|warm| warm.read_units_per_second),
+            None => table.warm_throughput().and_then(|warm| warm.read_units_per_second),
+        };
+
         // An emulator can state provisioned units for an on-demand table too.
         let mode = table.billing_mode_summary().and_then(|summary| summary.billing_mode());
         let provisioned = provisioned.filter(|_| mode != Some(&BillingMode::PayPerRequest));
         // Without a limit, DynamoDB states 0 or -1.
         let positive = |number: Option<i64>| usize::try_from(number?).ok().filter(|number| *number > 0);
+        let provisioned = positive(provisioned.and_then(|units| units.read_capacity_units));
         Some(Self {
             rows: positive(rows).unwrap_or_default(),
             bytes: Some(positive(bytes).unwrap_or_default()),
             is_index: index.is_some(),
-            max_units: positive(provisioned.and_then(|units| units.read_capacity_units))
-                .or(positive(on_demand.and_then(|units| units.max_read_request_units))),
+            max_units: provisioned.or(positive(on_demand.and_then(|units| units.max_read_request_units))),
+            // A table can always serve what is provisioned.
+            warm_units: positive(warm).or(provisioned),
         })
     }
 
@@ -67,9 +78,10 @@ impl Capacity {
         self.bytes.is_some_and(|bytes| bytes <= PAGE_BYTES)
     }
 
-    /// Returns the read units a second. Half of a limited capacity stays with the consumers.
+    /// Returns the read units a second. Half of what the table can serve stays with the functions.
     pub(super) fn pace(self) -> usize {
-        self.max_units.map_or(MAX_PACE, |units| units.div_ceil(2).min(MAX_PACE))
+        let units = self.warm_units.unwrap_or(NEW_TABLE_UNITS).min(self.max_units.unwrap_or(usize::MAX));
+        units.div_ceil(2).min(MAX_PACE)
     }
 
     pub(super) fn segments(self) -> i32 {
@@ -98,25 +110,29 @@ mod tests {
     use super::*;
 
     const INBOX: Capacity =
-        Capacity { rows: 100_000_000, bytes: Some(32_768_000_000), is_index: false, max_units: None };
+        Capacity { rows: 100_000_000, bytes: Some(32_768_000_000), is_index: false, max_units: None, warm_units: None };
 
     #[test]
-    fn a_provisioned_table_keeps_half_of_its_capacity() {
-        for (max_units, expected) in [
-            (None, (12_000, 8, FULL_PAGE_ROWS)),
-            (Some(40_000), (12_000, 8, FULL_PAGE_ROWS)),
-            (Some(4_000), (2_000, 2, FULL_PAGE_ROWS)),
-            (Some(100), (50, 1, 627)),
-            (Some(1), (1, 1, 200)),
+    fn a_table_keeps_half_of_its_capacity() {
+        for (warm_units, max_units, expected) in [
+            (None, None, (6_000, 4, FULL_PAGE_ROWS)),
+            (Some(12_000), None, (6_000, 4, FULL_PAGE_ROWS)),
+            (Some(18_000), None, (9_000, 6, FULL_PAGE_ROWS)),
+            (Some(100_000), None, (12_000, 8, FULL_PAGE_ROWS)),
+            (Some(12_000), Some(40_000), (6_000, 4, FULL_PAGE_ROWS)),
+            (Some(40_000), Some(40_000), (12_000, 8, FULL_PAGE_ROWS)),
+            (Some(12_000), Some(4_000), (2_000, 2, FULL_PAGE_ROWS)),
+            (None, Some(100), (50, 1, 627)),
+            (None, Some(1), (1, 1, 200)),
         ] {
-            let table = Capacity { max_units, ..INBOX };
+            let table = Capacity { max_units, warm_units, ..INBOX };
             assert_eq!((table.pace(), table.segments(), table.page_rows()), expected);
         }
     }
 
     #[test]
     fn only_a_long_scan_states_its_cost() {
-        assert_eq!(INBOX.cost_if_long().unwrap(), "about 8000000 read units, and at least 11 min");
+        assert_eq!(INBOX.cost_if_long().unwrap(), "about 8000000 read units, and at least 22 min");
         assert_eq!(Capacity { bytes: Some(PAGE_BYTES), ..INBOX }.cost_if_long(), None);
     }
 }
