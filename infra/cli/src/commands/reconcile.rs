@@ -1,24 +1,29 @@
 //! Which events were written, published and applied.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::time::Duration;
 
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use jiff::Timestamp;
 use oncebox::operations::{Quarantine, StoredEvent};
+use oncebox::outbox::Routes;
 use serde::Serialize;
+use tokio::sync::Mutex;
 
 use super::events::{Events, kept_outbox, selection};
 use super::report::Report;
 use crate::deployment::aws::Aws;
 use crate::deployment::dry_run::{self, Expected};
+use crate::deployment::invoker::Invoker;
 use crate::deployment::kept::KeptEvents;
 use crate::deployment::outbox::id_of;
 use crate::deployment::subscriptions::Subscriptions;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, System};
 use crate::failure::Failure;
 use crate::shell::{self, command, option};
+use crate::wording::count;
 
 /// How long an event can be on its way.
 const USUAL_DELAY: Duration = Duration::from_secs(60);
@@ -84,10 +89,26 @@ enum State {
     Missing(String),
 }
 
+/// The consumers, and what decides which events they receive.
+struct Consumers<'a> {
+    aws: &'a Aws,
+    all: Vec<&'a Function>,
+    subscriptions: Subscriptions,
+    routes: Routes,
+    invoker: Invoker,
+    /// Lets one batch at a time read quarantine and inbox, which it does for each event that is not applied.
+    lookups: Mutex<()>,
+}
+
+/// Some events, and for each consumer the states of those that it has received.
+struct Batch {
+    events: Vec<StoredEvent>,
+    states: Vec<Vec<State>>,
+}
+
 pub(crate) async fn run(aws: &Aws, system: &System, events: &Events, limit: usize) -> Result<Comparison, Failure> {
     let table = kept_outbox(system)?;
-    let routes = system.routes(table);
-    let subscriptions = Subscriptions::read(aws, system).await?;
+    let consumers = Consumers::new(aws, system, table).await?;
     let until = events.until.or_else(|| aws.database.now().checked_sub(USUAL_DELAY).ok());
     let mut comparison = Comparison {
         from: events.from.map(Timestamp::as_millisecond),
@@ -103,48 +124,28 @@ pub(crate) async fn run(aws: &Aws, system: &System, events: &Events, limit: usiz
     let selection = if events.event.is_some() { selection(events) } else { compared.clone() };
     let mut is_found = false;
     let mut kept = KeptEvents::new(aws, table, &selection);
-    while let Some(mut events) = kept.next().await? {
-        is_found |= !events.is_empty();
-        events.retain(|event| compared.matches(event));
-        comparison.written += events.len();
-        for event in events.iter().filter(|event| event.published_at.is_none()) {
-            comparison.add(event, "", "not published".to_owned(), limit);
-        }
-        let published: Vec<&StoredEvent> = events.iter().filter(|event| event.published_at.is_some()).collect();
-        comparison.published += published.len();
-        let states = system.consumers().map(async |consumer| {
-            let receives = |event: &&&StoredEvent| subscriptions.receives(consumer, &routes, event) != Some(false);
-            let received: Vec<&StoredEvent> = published.iter().filter(receives).copied().collect();
-            let expected = dry_run::ask(aws, consumer, &received).await;
-            let states = stream::iter(received.into_iter().zip(expected))
-                .map(async |(event, expected)| state(aws, consumer, event, expected).await.map(|state| (event, state)));
-            let states: Vec<_> = states.buffered(CONCURRENT_REQUESTS).try_collect().await?;
-            Ok::<_, Failure>((consumer.owner(), states))
-        });
-        for (consumer, states) in future::try_join_all(states).await? {
-            let counts = comparison.consumers.entry(consumer.to_owned()).or_default();
-            let is = |expected: &State| states.iter().filter(|(_, state)| state == expected).count();
-            counts.applied += is(&State::Applied);
-            counts.quarantined += is(&State::Quarantined);
-            counts.received += states.len() - is(&State::Ignored);
-            let unknown = counts.unknown.unwrap_or_default()
-                + states.iter().filter(|(_, state)| matches!(state, State::Unknown(_))).count();
-            counts.unknown = (unknown > 0).then_some(unknown);
-            counts.missing = counts.received - counts.applied - counts.quarantined - unknown;
-            for (event, state) in states {
-                match state {
-                    State::Ignored | State::Applied | State::Unknown(None) => {}
-                    State::Quarantined => comparison.add(event, consumer, "in quarantine".to_owned(), limit),
-                    State::Unknown(Some(reason)) => comparison.add(event, consumer, reason, limit),
-                    State::Missing(reason) => {
-                        missing.entry(consumer).or_insert_with(Missing::new).add(event, limit);
-                        comparison.add(event, consumer, reason, limit);
-                    }
-                }
+    {
+        let mut batches = pin!(consumers.invoker.in_order(kept.batches(), |mut events| {
+            is_found |= !events.is_empty();
+            events.retain(|event| compared.matches(event));
+            consumers.ask(events)
+        }));
+        while let Some(Batch { events, states }) = batches.try_next().await? {
+            comparison.add_written(&events, limit);
+            for (consumer, states) in consumers.all.iter().zip(states) {
+                let states = consumers.received(consumer, &events).into_iter().zip(states);
+                comparison.add_states(consumer.owner(), states, &mut missing, limit);
             }
         }
     }
 
+    if let Some(aggregate) = selection.aggregate.as_ref().filter(|_| !kept.has_read_event()) {
+        aws.gaps.add(format!(
+            "{aggregate} has no kept event, so nothing was compared; check its type and id, also for upper and lower case; the \
+             outbox keeps events for {}",
+            count(system.keep_days(table) as usize, "day")
+        ));
+    }
     if let Some(event) = events.event.as_ref().filter(|_| comparison.written == 0) {
         aws.gaps.add(if is_found {
             format!("the event {event} is of the last minute, which is left out; repeat this command in a minute")
@@ -156,6 +157,36 @@ pub(crate) async fn run(aws: &Aws, system: &System, events: &Events, limit: usiz
     }
     comparison.next = comparison.advice(&missing, events, &system.scope);
     Ok(comparison)
+}
+
+impl<'a> Consumers<'a> {
+    async fn new(aws: &'a Aws, system: &'a System, outbox: &str) -> Result<Self, Failure> {
+        let (all, subscriptions) = (Vec::from_iter(system.consumers()), Subscriptions::read(aws, system).await?);
+        let invoker = Invoker::new(aws, &all).await;
+        Ok(Self { aws, all, subscriptions, routes: system.routes(outbox), invoker, lookups: Mutex::default() })
+    }
+
+    fn received<'e>(&self, consumer: &Function, events: &'e [StoredEvent]) -> Vec<&'e StoredEvent> {
+        let published = events.iter().filter(|event| event.published_at.is_some());
+        published.filter(|event| self.subscriptions.receives(consumer, &self.routes, event) != Some(false)).collect()
+    }
+
+    async fn ask(&self, events: Vec<StoredEvent>) -> Result<Batch, Failure> {
+        let answers = self.all.iter().map(async |consumer| {
+            let received = self.received(consumer, &events);
+            let expected = dry_run::ask_with(self.aws, Some(&self.invoker), consumer, &received).await;
+            (*consumer, received.into_iter().zip(expected))
+        });
+        let answers = future::join_all(answers).await;
+
+        let _turn = self.lookups.lock().await;
+        let states = answers.into_iter().map(|(consumer, answers)| {
+            let states = stream::iter(answers).map(move |(event, expected)| state(self.aws, consumer, event, expected));
+            states.buffered(CONCURRENT_REQUESTS).try_collect::<Vec<State>>()
+        });
+        let states = future::try_join_all(states).await?;
+        Ok(Batch { events, states })
+    }
 }
 
 async fn state(aws: &Aws, consumer: &Function, event: &StoredEvent, expected: Expected) -> Result<State, Failure> {
@@ -209,6 +240,49 @@ impl Missing {
 }
 
 impl Comparison {
+    fn add_written(&mut self, events: &[StoredEvent], limit: usize) {
+        self.written += events.len();
+        for event in events {
+            match event.published_at {
+                Some(_) => self.published += 1,
+                None => self.add(event, "", "not published".to_owned(), limit),
+            }
+        }
+    }
+
+    fn add_states<'a, 'e>(
+        &mut self,
+        consumer: &'a str,
+        states: impl Iterator<Item = (&'e StoredEvent, State)>,
+        missing: &mut BTreeMap<&'a str, Missing>,
+        limit: usize,
+    ) {
+        let mut counts = self.consumers.remove(consumer).unwrap_or_default();
+        for (event, state) in states {
+            counts.received += usize::from(state != State::Ignored);
+            match state {
+                State::Ignored => {}
+                State::Applied => counts.applied += 1,
+                State::Quarantined => {
+                    counts.quarantined += 1;
+                    self.add(event, consumer, "in quarantine".to_owned(), limit);
+                }
+                State::Unknown(reason) => {
+                    *counts.unknown.get_or_insert(0) += 1;
+                    if let Some(reason) = reason {
+                        self.add(event, consumer, reason, limit);
+                    }
+                }
+                State::Missing(reason) => {
+                    counts.missing += 1;
+                    missing.entry(consumer).or_insert_with(Missing::new).add(event, limit);
+                    self.add(event, consumer, reason, limit);
+                }
+            }
+        }
+        self.consumers.insert(consumer.to_owned(), counts);
+    }
+
     fn advice(&self, missing: &BTreeMap<&str, Missing>, selected: &Events, scope: &str) -> Vec<String> {
         let mut next = Vec::new();
         if let Some(first) = self.differences.first() {

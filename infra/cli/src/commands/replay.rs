@@ -1,10 +1,11 @@
 //! Publishing kept events again.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use futures::future;
+use futures::{TryStreamExt, future};
 use oncebox::dynamodb::{Item, StoreError};
 use oncebox::operations::{Selection, StoredEvent};
 use oncebox::outbox::{Destination, Routes};
@@ -18,6 +19,7 @@ use super::report::Report;
 use crate::deployment::audit::{self, Action};
 use crate::deployment::aws::Aws;
 use crate::deployment::dry_run::{self, Expected};
+use crate::deployment::invoker::Invoker;
 use crate::deployment::kept::{KeptEvents, OrderedPages};
 use crate::deployment::outbox::id_of;
 use crate::deployment::queue;
@@ -174,20 +176,13 @@ impl<'a> Plan<'a> {
     /// Asks each consumer what it will do with the events.
     async fn forecast(&self, start: Option<Item>) -> Result<Replayed, Failure> {
         let mut replayed = Replayed::default();
+        let invoker = Invoker::new(self.aws, &self.consumers).await;
         let mut kept = KeptEvents::new(self.aws, self.table, &self.selection).after(start);
-        while let Some(events) = kept.next().await? {
-            // The relay publishes the others.
-            let events: Vec<StoredEvent> = events.into_iter().filter(|event| event.published_at.is_some()).collect();
+        let mut batches = pin!(invoker.in_order(kept.batches(), |events| self.ask(&invoker, events)));
+        while let Some((events, answers)) = batches.try_next().await? {
             replayed.events += events.len();
-            let answers = self.consumers.iter().map(async |consumer| {
-                let receives =
-                    |event: &&StoredEvent| self.subscriptions.receives(consumer, &self.routes, event) != Some(false);
-                let received: Vec<&StoredEvent> = events.iter().filter(receives).collect();
-                let expected = dry_run::ask(self.aws, consumer, &received).await;
-                (consumer, received, expected)
-            });
-            for (consumer, received, expected) in future::join_all(answers).await {
-                for (event, expected) in received.into_iter().zip(expected) {
+            for (consumer, answers) in self.consumers.iter().zip(answers) {
+                for (event, expected) in self.received(consumer, &events).into_iter().zip(answers) {
                     if expected.is_unanswered() {
                         self.aws.gaps.add(format!(
                             "{} did not say what it will do: {}",
@@ -200,6 +195,28 @@ impl<'a> Plan<'a> {
             }
         }
         Ok(replayed)
+    }
+
+    /// Returns the published events of a batch, and each consumer's answers about those that it receives.
+    async fn ask(
+        &self,
+        invoker: &Invoker,
+        mut events: Vec<StoredEvent>,
+    ) -> Result<(Vec<StoredEvent>, Vec<Vec<Expected>>), Failure> {
+        // The relay publishes the others.
+        events.retain(|event| event.published_at.is_some());
+        let answers = self.consumers.iter().map(async |consumer| {
+            dry_run::ask_with(self.aws, Some(invoker), consumer, &self.received(consumer, &events)).await
+        });
+        let answers = future::join_all(answers).await;
+        Ok((events, answers))
+    }
+
+    fn received<'e>(&self, consumer: &Function, events: &'e [StoredEvent]) -> Vec<&'e StoredEvent> {
+        events
+            .iter()
+            .filter(|event| self.subscriptions.receives(consumer, &self.routes, event) != Some(false))
+            .collect()
     }
 
     /// Publishes the events, and returns where it has ended, which a replay that was interrupted or failed needs.

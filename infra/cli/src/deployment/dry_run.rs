@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::aws::{Aws, REQUEST_TIMEOUT};
+use super::invoker::Invoker;
 use super::system::Function;
 use crate::failure::Failure;
 
@@ -104,13 +105,23 @@ impl Expected {
 /// Asks a consumer what it would do with the events of one page. If it does not answer, the verdicts are `no_answer`, and
 /// the error says why.
 pub(crate) async fn ask(aws: &Aws, consumer: &Function, events: &[&StoredEvent]) -> Vec<Expected> {
+    ask_with(aws, None, consumer, events).await
+}
+
+/// Like [`ask`]. A command that asks about many pages passes its invoker.
+pub(crate) async fn ask_with(
+    aws: &Aws,
+    invoker: Option<&Invoker>,
+    consumer: &Function,
+    events: &[&StoredEvent],
+) -> Vec<Expected> {
     let mut answers = vec![Expected::no_answer(OUT_OF_TIME.to_owned()); events.len()];
     let mut open: VecDeque<(&StoredEvent, &mut Expected)> = events.iter().copied().zip(&mut answers).collect();
     let (mut size, mut fruitless) = (events.len(), 0);
     while !open.is_empty() && fruitless < MAX_FRUITLESS.min(events.len()) {
         let before = open.len();
         let (part, places): (Vec<_>, Vec<_>) = open.drain(..size.min(before)).unzip();
-        let found = invoke(aws, consumer, &part).await;
+        let found = invoke(aws, invoker, consumer, &part).await;
         let found = found.unwrap_or_else(|failure| vec![Expected::no_answer(failure.to_string()); part.len()]);
         for ((event, place), answer) in part.iter().zip(places).zip(found) {
             *place = answer;
@@ -124,11 +135,16 @@ pub(crate) async fn ask(aws: &Aws, consumer: &Function, events: &[&StoredEvent])
     answers
 }
 
-async fn invoke(aws: &Aws, consumer: &Function, events: &[&StoredEvent]) -> Result<Vec<Expected>, Failure> {
+async fn invoke(
+    aws: &Aws,
+    invoker: Option<&Invoker>,
+    consumer: &Function,
+    events: &[&StoredEvent],
+) -> Result<Vec<Expected>, Failure> {
     // A page of DynamoDB has at most 1 MB, and a request to Lambda 6 MB.
     let bodies: Vec<&str> = events.iter().map(|event| &*event.body).collect();
     let read = |Response { dry_run }| (dry_run.len() == events.len()).then_some(dry_run);
-    request(aws, consumer, &json!({ "dry_run": bodies }), read).await
+    request_with(aws, invoker, consumer, &json!({ "dry_run": bodies }), read).await
 }
 
 /// Asks a consumer which events its decoders find in a message. An invalid event is `None`.
@@ -160,12 +176,25 @@ pub(crate) async fn request<R: DeserializeOwned, T>(
     request: &Value,
     read: impl FnOnce(R) -> Option<T>,
 ) -> Result<T, Failure> {
+    request_with(aws, None, consumer, request, read).await
+}
+
+pub(crate) async fn request_with<R: DeserializeOwned, T>(
+    aws: &Aws,
+    invoker: Option<&Invoker>,
+    consumer: &Function,
+    request: &Value,
+    read: impl FnOnce(R) -> Option<T>,
+) -> Result<T, Failure> {
     let request = Blob::new(request.to_string());
     let request =
         aws.lambda.invoke().function_name(&consumer.name).set_qualifier(consumer.qualifier.clone()).payload(request);
     let timeouts = TimeoutConfig::builder().operation_attempt_timeout(consumer.timeout + REQUEST_TIMEOUT).build();
-    let response =
-        request.customize().config_override(aws_sdk_lambda::Config::builder().timeout_config(timeouts)).send().await;
+    let config = aws_sdk_lambda::Config::builder().timeout_config(timeouts);
+    let response = match invoker {
+        Some(invoker) => invoker.send(&consumer.name, request, config).await,
+        None => request.customize().config_override(config).send().await,
+    };
     let response = response.map_err(Failure::of(format!("invoke the function {}", consumer.name)))?;
     let payload = response.payload().map(Blob::as_ref).unwrap_or_default();
     match serde_json::from_slice(payload).ok().and_then(read) {

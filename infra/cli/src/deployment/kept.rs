@@ -4,6 +4,7 @@ use std::time::Duration;
 use std::vec;
 
 use aws_sdk_dynamodb::types::AttributeValue;
+use futures::stream::{self, Stream};
 use jiff::Timestamp;
 use oncebox::dynamodb::{Item, Page, StoreError};
 use oncebox::operations::{Selection, StoredEvent};
@@ -12,6 +13,7 @@ use tokio::time::Instant;
 use super::aws::Aws;
 use super::filter::Filter;
 use super::reader::Reader;
+use crate::failure::Failure;
 
 /// Events that are returned together, and that a consumer can check in one invocation.
 const BATCH: usize = 200;
@@ -31,12 +33,14 @@ pub(crate) struct KeptEvents<'a> {
     is_at_start: bool,
     /// The rest of the last page.
     rows: vec::IntoIter<Item>,
+    has_read_event: bool,
 }
 
 impl<'a> KeptEvents<'a> {
     pub(crate) fn new(aws: &'a Aws, table: &'a str, selection: &'a Selection) -> Self {
         let reader = reader(aws, table, selection).filter(filter(selection)).showing("events in the outbox");
-        Self { aws, table, selection, reader: Some(reader), is_at_start: true, rows: vec::IntoIter::default() }
+        let rows = vec::IntoIter::default();
+        Self { aws, table, selection, reader: Some(reader), is_at_start: true, rows, has_read_event: false }
     }
 
     /// Begins after the position of an interrupted replay.
@@ -44,8 +48,17 @@ impl<'a> KeptEvents<'a> {
         Self { is_at_start: key.is_none(), reader: self.reader.map(|reader| reader.after(key)), ..self }
     }
 
-    /// Returns more events, published or not, or `None` at the end. They can be none, and have at most 1 MB.
-    pub(crate) async fn next(&mut self) -> Result<Option<Vec<StoredEvent>>, StoreError> {
+    /// Returns the events, published or not. A batch can be empty, and has at most 1 MB.
+    pub(crate) fn batches(&mut self) -> impl Stream<Item = Result<Vec<StoredEvent>, Failure>> {
+        stream::try_unfold(self, |kept| async move { Ok(kept.next().await?.map(|events| (events, kept))) })
+    }
+
+    /// Returns whether it has read any event, selected or not. It reads all events of a selected aggregate.
+    pub(crate) fn has_read_event(&self) -> bool {
+        self.has_read_event
+    }
+
+    async fn next(&mut self) -> Result<Option<Vec<StoredEvent>>, StoreError> {
         if std::mem::take(&mut self.is_at_start)
             && let Some(row) = by_key(self.aws, self.table, self.selection).await?
         {
@@ -56,7 +69,8 @@ impl<'a> KeptEvents<'a> {
             let Some(rows) = reader.next().await? else { return Ok(None) };
             self.rows = rows.into_iter();
         }
-        let events = self.rows.by_ref().filter_map(|row| StoredEvent::read(&row));
+        let events =
+            self.rows.by_ref().filter_map(|row| StoredEvent::read(&row)).inspect(|_| self.has_read_event = true);
         Ok(Some(events.filter(|event| self.selection.matches(event)).take(BATCH).collect()))
     }
 }

@@ -14,6 +14,7 @@ pub(crate) mod facts;
 pub(crate) mod filter;
 pub(crate) mod gaps;
 pub(crate) mod handlers;
+pub(crate) mod invoker;
 pub(crate) mod kept;
 pub(crate) mod logs;
 pub(crate) mod metrics;

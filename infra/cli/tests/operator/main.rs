@@ -11,6 +11,7 @@ mod doctor;
 mod erase;
 mod existing_system;
 mod growth;
+mod invocations;
 mod page;
 mod quarantine;
 mod reconcile;

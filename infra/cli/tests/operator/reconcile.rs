@@ -8,6 +8,7 @@ use serde_json::json;
 
 use crate::support::fake::{FakeAws, page_of};
 use crate::support::rows::kept;
+use crate::support::shop::Shop;
 use crate::support::tool::Run;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -96,5 +97,22 @@ async fn an_event_of_the_last_minute_is_not_called_expired() {
     for (id, cause) in [("young", "last minute"), ("other", "expired")] {
         let (status, found) = aws.json(&["reconcile", "--event", id]);
         assert!(status == 3 && found["written"] == 0 && found["unread"].to_string().contains(cause), "{found}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_aggregate_without_kept_events_is_not_confirmed_but_a_quiet_period_is() {
+    let shop = Shop::new(3);
+    let (aws, order) = (shop.serve().await, shop.order(1));
+    for narrowing in [&[][..], &["--from", "2100-01-01"], &["--type", "OrderPlaced"]] {
+        let (status, found) =
+            aws.json(&[&["reconcile", "--aggregate", &order.entity.to_lowercase()], narrowing].concat());
+        assert!(status == 3 && found["unread"].to_string().contains("has no kept event"), "{found}");
+    }
+    for (narrowing, written) in
+        [(["--from", "2100-01-01"], 0), (["--type", "Other"], 0), (["--event", &order.event], 1)]
+    {
+        let (status, found) = aws.json(&[&["reconcile", "--aggregate", &order.entity][..], &narrowing].concat());
+        assert_eq!((status, &found["written"]), (0, &json!(written)), "{found}");
     }
 }

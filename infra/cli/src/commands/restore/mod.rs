@@ -7,13 +7,16 @@ mod tables;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
+use futures::stream::{self, TryStreamExt};
 use indicatif::ProgressBar;
 use jiff::Timestamp;
-use oncebox::operations::Selection;
-use oncebox::restore::{Answer, Consumers, Decision, Doubt, Lost, Request, Resent, Restore, Spans, Wait};
+use oncebox::dynamodb::Item;
+use oncebox::operations::{Quarantine, Selection};
+use oncebox::restore::{Answer, Consumers, Decision, Doubt, Found, Lost, Request, Resent, Restore, Spans, Wait};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -23,6 +26,7 @@ use super::replay::{Forecast, Replay};
 use super::report::Report;
 use crate::deployment::aws::Aws;
 use crate::deployment::entity::text;
+use crate::deployment::invoker::Invoker;
 use crate::deployment::kept::KeptEvents;
 use crate::deployment::reader::Reader;
 use crate::deployment::subscriptions::Subscriptions;
@@ -39,6 +43,8 @@ pub(crate) use tables::{Tables, UsedTable};
 /// How often a request is sent to a consumer that does not answer. A redo that was committed is a duplicate next time.
 const ATTEMPTS: usize = 3;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// The messages in quarantine about which a consumer is asked together.
+const QUARANTINE_BATCH: usize = 100;
 
 /// What an operator says about the selected events that wait.
 #[derive(Debug, Clone, Default, Args)]
@@ -142,6 +148,7 @@ pub(crate) struct Missing {
 struct Functions<'a> {
     aws: &'a Aws,
     all: Vec<(&'a Function, Spans)>,
+    invoker: Invoker,
     progress: RefCell<Option<ProgressBar>>,
     /// The consumers that have answered as version 0.1.2 does.
     outdated: RefCell<BTreeSet<String>>,
@@ -297,7 +304,8 @@ impl<'a> Functions<'a> {
             check_inbox(aws, function, from).await?;
             all.push((function, spans));
         }
-        Ok(Self { aws, all, progress: RefCell::default(), outdated: RefCell::default() })
+        let invoker = Invoker::new(aws, &Vec::from_iter(all.iter().map(|(function, _)| *function))).await;
+        Ok(Self { aws, all, invoker, progress: RefCell::default(), outdated: RefCell::default() })
     }
 
     /// Returns the consumer that the operator has named, or an error if there is nothing to restore.
@@ -366,34 +374,58 @@ impl<'a> Functions<'a> {
         let all = Selection::default();
         for table in system.values("OUTBOX_TABLE").into_iter().filter(|table| system.keep_days(table) > 0) {
             let (mut kept, routes) = (KeptEvents::new(aws, table, &all), system.routes(table));
-            while let Some(events) = kept.next().await? {
+            let mut batches = pin!(self.invoker.in_order(kept.batches(), |events| {
                 let messages = self.all.iter().map(|(function, _)| {
                     let received =
                         events.iter().filter(|one| subscriptions.receives(function, &routes, one) != Some(false));
                     (address(function), received.map(|event| Value::from(&*event.body)).collect())
                 });
-                restore.find_at_once(self, messages.collect()).await?;
                 losses.extend(events.iter().filter_map(|event| producers.write_of(table, event)));
+                Found::ask(self, messages.collect())
+            }));
+            while let Some(found) = batches.try_next().await? {
+                restore.add(found);
                 replaced.take_from(&mut restore)?;
             }
         }
-        // An event that one of its destinations has rejected is only in the relay's quarantine.
-        let is_of_relay = |owner: &str| system.consumers().all(|consumer| consumer.owner() != owner);
+
         for (table, quarantine) in system.quarantines(aws) {
-            let mut reader = Reader::scan(aws, &table).showing("rows in quarantine");
-            while let Some(rows) = reader.next().await? {
-                for (function, _) in &self.all {
-                    let is_meant = |owner| owner == function.owner() || is_of_relay(owner);
-                    let mut records = Vec::new();
-                    for row in rows.iter().filter(|row| is_meant(text(row, "owner"))) {
-                        let entry = quarantine.entry_of(row.clone()).await?;
-                        records.extend(entry.map(|(_, entry)| dry_run::record(&entry.message)));
-                    }
-                    restore.find(self, address(function), records).await?;
-                }
+            let pages = Reader::scan(aws, &table).showing("rows in quarantine").pages().map_err(Failure::from);
+            let batches =
+                pages.map_ok(|rows| stream::iter(self.batches_of(system, &rows).into_iter().map(Ok::<_, Failure>)));
+            let ask = |(function, rows)| self.show_quarantined(&quarantine, function, rows);
+            let mut batches = pin!(self.invoker.in_order(batches.try_flatten(), ask));
+            while let Some(found) = batches.try_next().await? {
+                restore.add(found);
             }
         }
         Ok((restore, replaced))
+    }
+
+    /// Divides a page of quarantine among the consumers that can have received its messages.
+    fn batches_of(&self, system: &System, rows: &[Item]) -> Vec<(&'a Function, Vec<Item>)> {
+        // An event that one of its destinations has rejected is only in the relay's quarantine.
+        let is_of_relay = |owner: &str| system.consumers().all(|consumer| consumer.owner() != owner);
+        let mut batches = Vec::new();
+        for (function, _) in &self.all {
+            let is_meant = |owner| owner == function.owner() || is_of_relay(owner);
+            let meant = Vec::from_iter(rows.iter().filter(|row| is_meant(text(row, "owner"))).cloned());
+            batches.extend(meant.chunks(QUARANTINE_BATCH).map(|rows| (*function, rows.to_vec())));
+        }
+        batches
+    }
+
+    async fn show_quarantined(
+        &self,
+        quarantine: &Quarantine,
+        function: &Function,
+        rows: Vec<Item>,
+    ) -> Result<Found, Failure> {
+        let mut records = Vec::new();
+        for row in rows {
+            records.extend(quarantine.entry_of(row).await?.map(|(_, entry)| dry_run::record(&entry.message)));
+        }
+        Found::ask(self, vec![(address(function), records)]).await
     }
 }
 
@@ -440,7 +472,8 @@ impl Consumers for Functions<'_> {
         let (function, _) = function.ok_or_else(|| Failure::Failed(format!("there is no consumer {consumer}")))?;
         let request = serde_json::to_value(request).map_err(Failure::of("write the request"))?;
         let invoke = async || {
-            let answers: Result<Vec<Value>, String> = dry_run::request(self.aws, function, &request, Some).await?;
+            let answers: Result<Vec<Value>, String> =
+                dry_run::request_with(self.aws, Some(&self.invoker), function, &request, Some).await?;
             let answers =
                 answers.map_err(|problem| Failure::Failed(format!("{consumer} cannot redo its events: {problem}")))?;
             if is_outdated(&answers) {

@@ -13,6 +13,7 @@ mod request;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use futures::stream::{self, Stream};
 use oncebox::dynamodb::{Item, Page, StoreError};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -39,6 +40,11 @@ const MIN_PAGE_ROWS: usize = 200;
 /// Returns the rows that a table had up to six hours ago, or 0 if it cannot be described.
 pub(crate) async fn estimated_rows(aws: &Aws, table: &str) -> usize {
     Capacity::read(aws, table, None).await.unwrap_or_default().rows
+}
+
+/// Returns the read units a second that a command can take from a table.
+pub(super) async fn allowed_units(aws: &Aws, table: &str) -> usize {
+    Capacity::read(aws, table, None).await.unwrap_or_default().pace()
 }
 
 /// One scan or query. It reads a table with strong consistency, and an index without.
@@ -152,6 +158,11 @@ impl<'a> Reader<'a> {
             self.send(Request { start: page.next, ..request }, Duration::ZERO);
         }
         Ok(Some(page.items))
+    }
+
+    /// Returns the rows of each page.
+    pub(crate) fn pages(self) -> impl Stream<Item = Result<Vec<Item>, StoreError>> {
+        stream::try_unfold(self, |mut reader| async move { Ok(reader.next().await?.map(|rows| (rows, reader))) })
     }
 
     /// Reads one page in the table's order, for a caller that keeps the position itself. Do not mix it with `next`.

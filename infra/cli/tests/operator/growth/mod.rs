@@ -35,8 +35,8 @@ async fn check_limits() {
         ("false_all_clear", visits.iter().map(|visit| visit.false_all_clear).sum::<usize>() as f64, 0.0),
         ("keyed_growth", largest(KEYED.map(|name| growth(name, |cost| cost.requests))), 1.1),
         ("inbox_passes", largest(visits.iter().map(passes)), 1.0),
-        ("restore_minutes", reference::scan_minutes(large).await, 20.0),
-        ("restore_invocation_minutes", reference::invocation_minutes(large), f64::INFINITY),
+        ("restore_minutes", reference::scan_minutes(large).await, 30.0),
+        ("restore_invocation_minutes", reference::invocation_minutes(large).await, 20.0),
         ("memory_growth", largest(large.costs.keys().map(|name| growth(name, |cost| cost.peak_kb))), 1.5),
     ];
 

@@ -37,10 +37,43 @@ pub(super) async fn scan_minutes(visit: &Visit) -> f64 {
     total
 }
 
-/// Returns how long it takes to ask the consumer about every kept event, with one invocation at a time.
-pub(super) fn invocation_minutes(visit: &Visit) -> f64 {
+/// Returns how long it takes to ask the consumer about every kept event.
+pub(super) async fn invocation_minutes(visit: &Visit) -> f64 {
     let of_one_consumer = visit.costs[RESTORE].invocations as f64 / CONSUMERS.len() as f64;
-    of_one_consumer * KEPT_EVENTS / visit.shop.tables.count("outbox") as f64 * INVOCATION_SECONDS / 60.0
+    let invocations = of_one_consumer * KEPT_EVENTS / visit.shop.tables.count("outbox") as f64;
+    let at_once = observe_invocations_at_once().await;
+    let minutes = invocations * INVOCATION_SECONDS / at_once as f64 / 60.0;
+    println!("\n{invocations:.0} invocations, {at_once} at once: {minutes:.1} minutes");
+    minutes
+}
+
+/// Searches with one slow consumer, and returns the median of the invocations that run together. A peak would hide it if the
+/// tool waited for all answers before it asked again.
+async fn observe_invocations_at_once() -> usize {
+    const EVENTS: usize = 8000;
+    const DELAY: Duration = Duration::from_secs(1);
+
+    let (shop, runs) = (Shop::new(EVENTS), Arc::new(Mutex::new(Vec::new())));
+    shop.restore();
+    let noted = Arc::clone(&runs);
+    let script = move |call: &Call, answer: &mut Answer| {
+        shop.answer(call, answer);
+        if call.name.ends_with("/invocations") {
+            let mut noted = noted.lock().unwrap();
+            // Different durations let the answers overtake each other.
+            answer.delay = DELAY + DELAY * u32::try_from(noted.len() * 3 % 5).unwrap() / 8;
+            let now = Instant::now();
+            noted.push(now..now + answer.delay);
+        }
+    };
+    FakeAws::start(1, script).await.json(&["replay", "--restore", "--dry-run"]);
+
+    let runs = runs.lock().unwrap();
+    let (first, last) = (runs[0].start, runs.last().unwrap().end);
+    let moments = (0..1000).map(|step| first + (last - first) * step / 1000);
+    let mut running = Vec::from_iter(moments.map(|at| runs.iter().filter(|run| run.contains(&at)).count()));
+    running.sort_unstable();
+    running[running.len() / 2]
 }
 
 /// How fast the tool lets itself scan a table.

@@ -13,6 +13,7 @@ use axum::body::Bytes;
 use axum::extract::DefaultBodyLimit;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use futures::future::BoxFuture;
 use oncebox::dynamodb::Item;
 use oncebox::time::{Clock, SystemClock};
 use serde_json::{Value, json};
@@ -42,7 +43,11 @@ pub(crate) struct Answer {
     pub(crate) cbor: Option<Vec<u8>>,
     pub(crate) is_denied: bool,
     pub(crate) is_throttled: bool,
+    /// Whether Lambda has no concurrency left.
+    pub(crate) is_too_many: bool,
     pub(crate) delay: Duration,
+    /// Runs after the delay, and before the answer is sent.
+    pub(crate) after: Option<BoxFuture<'static, ()>>,
 }
 
 pub(crate) struct FakeAws {
@@ -108,7 +113,15 @@ impl Answer {
     async fn send(self, is_cbor: bool) -> Response {
         const EMPTY_CBOR_MAP: [u8; 1] = [0xa0];
         tokio::time::sleep(self.delay).await;
+        if let Some(work) = self.after {
+            work.await;
+        }
         match self.output {
+            _ if self.is_too_many => {
+                let kind = [("x-amzn-errortype", "TooManyRequestsException")];
+                (StatusCode::TOO_MANY_REQUESTS, kind, r#"{"Type": "User", "message": "Rate Exceeded."}"#)
+                    .into_response()
+            }
             _ if self.is_denied => (StatusCode::BAD_REQUEST, r#"{"__type": "AccessDeniedException"}"#).into_response(),
             _ if self.is_throttled => (StatusCode::BAD_REQUEST, r#"{"__type": "ThrottlingException"}"#).into_response(),
             _ if is_cbor => {
