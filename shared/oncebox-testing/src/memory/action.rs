@@ -2,7 +2,7 @@ use aws_sdk_dynamodb::types::{AttributeValue, Put, ReturnValuesOnConditionCheckF
 use oncebox::dynamodb::{CancelCode, CancelReason, Item, check_attribute_name};
 
 use super::expression::Placeholders;
-use super::key::Key;
+use super::key::{Key, check_length};
 use super::rejection::Rejection;
 use super::table::Table;
 use super::value::{MAX_ITEM_BYTES, item_bytes, normalize_item};
@@ -132,8 +132,15 @@ impl Action {
         }
     }
 
+    /// Explains why the action has no [key](Self::key).
+    pub(super) fn wrong_key(&self, table: &Table) -> Rejection {
+        let what = if matches!(self.kind, Kind::Put) { "an item with" } else { "the key" };
+        table.wrong_key(&self.table, what, &self.item)
+    }
+
     /// Returns the item after this action, or `None` if there is none, without changing the table.
     pub(super) fn run(&self, table: &Table, key: &Key) -> Result<Option<Item>, Failure> {
+        check_length(key)?;
         let existing = table.get(key);
         // A function sees this mistake only in an item that its handler has read.
         self.placeholders.names().for_each(|name| check_attribute_name(&self.table, name, existing));

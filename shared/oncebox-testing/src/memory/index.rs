@@ -6,12 +6,9 @@ use oncebox::dynamodb::{Item, Page};
 
 use super::condition;
 use super::expression::Placeholders;
-use super::key::KeyValue;
+use super::key::{KeyValue, MAX_KEY_BYTES};
 use super::rejection::Rejection;
-use super::table::{Schema, Table};
-
-/// Source: DynamoDB quotas, "Partition keys and sort keys".
-const MAX_KEY_BYTES: [usize; 2] = [2048, 1024];
+use super::table::{SAME_KEYS, Schema, Table};
 
 #[derive(Debug, Clone)]
 pub(super) struct Index {
@@ -44,10 +41,10 @@ impl Table {
         for schema in self.indexes.values().filter(|index| index.is_checked).map(|index| &index.schema) {
             for (name, max_bytes) in schema.names().zip(MAX_KEY_BYTES) {
                 let Some(value) = item.get(name) else { continue };
-                if !KeyValue::new(value)
-                    .is_some_and(|key| (1..=max_bytes).contains(&key.len()) && self.fits(name, value))
-                {
-                    return Err(Rejection::invalid(format!(
+                let length = KeyValue::new(value).filter(|_| self.fits(name, value)).map(|key| key.len());
+                if !length.is_some_and(|length| (1..=max_bytes).contains(&length)) {
+                    let reject = if length == Some(0) { Rejection::up_front } else { Rejection::invalid };
+                    return Err(reject(format!(
                         "the key {name:?} is NULL, empty, too long or of another type; omit an attribute that is None"
                     )));
                 }
@@ -57,7 +54,7 @@ impl Table {
     }
 
     /// Returns whether a value has the type that other items have for this key.
-    fn fits(&self, name: &str, value: &AttributeValue) -> bool {
+    pub(super) fn fits(&self, name: &str, value: &AttributeValue) -> bool {
         self.key_types.get(name).is_none_or(|known| *known == std::mem::discriminant(value))
     }
 
@@ -75,7 +72,12 @@ impl Table {
             keys.sort();
             let partition = names.get("#partition");
             if given != keys || partition.is_some_and(|name| Some(name) != schema.names().next()) {
-                return Err(Rejection::invalid("the key condition names other keys than the table or the index has"));
+                given.sort_by_key(|name| Some(*name) != partition);
+                return Err(Rejection::invalid(format!(
+                    "the key condition names other keys than the table or the index has: the code uses {given:?}, but \
+                     the keys are {:?}; {SAME_KEYS}",
+                    Vec::from_iter(schema.names())
+                )));
             }
         }
         for (placeholder, value) in request.expression_attribute_values.iter().flatten() {

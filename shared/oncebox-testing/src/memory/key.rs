@@ -3,7 +3,11 @@
 use aws_sdk_dynamodb::types::AttributeValue;
 use bigdecimal::BigDecimal;
 
+use super::rejection::Rejection;
 use super::value::number;
+
+/// Bytes of a partition key and of a sort key, from "Partition keys and sort keys" in the DynamoDB quotas.
+pub(super) const MAX_KEY_BYTES: [usize; 2] = [2048, 1024];
 
 /// The values of the partition key and of the sort key.
 pub(super) type Key = (KeyValue, Option<KeyValue>);
@@ -51,6 +55,13 @@ impl KeyValue {
     pub(super) fn is_empty(&self) -> bool {
         self.len() == 0
     }
+}
+
+pub(super) fn check_length((partition, sort): &Key) -> Result<(), Rejection> {
+    if std::iter::once(partition).chain(sort).zip(MAX_KEY_BYTES).any(|(value, max_bytes)| value.len() > max_bytes) {
+        return Err(Rejection::invalid("a key attribute is too long"));
+    }
+    Ok(())
 }
 
 pub(super) fn have_same_types(one: &Key, other: &Key) -> bool {

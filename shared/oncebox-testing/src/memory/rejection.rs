@@ -1,6 +1,8 @@
 use std::fmt;
 
-use oncebox::dynamodb::{StoreError, WriteError};
+use oncebox::dynamodb::{CancelCode, CancelReason, StoreError, WriteError};
+
+use crate::items::{item, text};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Rejection {
@@ -8,15 +10,24 @@ pub(super) struct Rejection {
     message: String,
     /// Whether the same request is valid for another item.
     pub(super) depends_on_item: bool,
+    /// Whether DynamoDB finds this before it runs the actions of a transaction.
+    is_up_front: bool,
 }
 
 const INVALID: &str = "ValidationException";
 const NO_TABLE: &str = "ResourceNotFoundException";
+/// The attribute that [`CancelReason::message`] reads.
+const MESSAGE: &str = "oncebox:message";
 
 impl Rejection {
     /// DynamoDB rejects this too.
     pub(super) fn invalid(message: impl Into<String>) -> Self {
-        Self { code: INVALID, message: message.into(), depends_on_item: false }
+        Self { code: INVALID, message: message.into(), depends_on_item: false, is_up_front: false }
+    }
+
+    /// DynamoDB rejects a whole transaction for this, and not only the action.
+    pub(super) fn up_front(message: impl Into<String>) -> Self {
+        Self { is_up_front: true, ..Self::invalid(message) }
     }
 
     /// The request does not fit the present item.
@@ -40,7 +51,12 @@ impl Rejection {
 
     /// Returns whether a transaction reports this at the position of the action, and not for the whole request.
     pub(super) fn has_position(&self) -> bool {
-        self.code == INVALID
+        self.code == INVALID && !self.is_up_front
+    }
+
+    /// Returns the reason of a cancelled action with this message, which must not quote values.
+    pub(super) fn into_reason(self) -> CancelReason {
+        CancelReason { code: CancelCode::ValidationError, item: Some(item([(MESSAGE, text(self.message))])) }
     }
 
     pub(super) fn into_store_error(self, operation: &'static str, table: &str) -> StoreError {

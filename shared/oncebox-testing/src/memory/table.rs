@@ -14,6 +14,9 @@ use super::rejection::Rejection;
 /// Items in one page, as with `DynamoStore`.
 const PAGE_SIZE: usize = 200;
 
+/// The remedy for a request with other keys than its table has.
+pub(super) const SAME_KEYS: &str = "use the keys of your template in the code and in Given";
+
 static DUE: LazyLock<Schema> = LazyLock::new(|| Schema::new(&["due_shard", "due_at"]));
 
 #[derive(Debug, Clone)]
@@ -185,6 +188,22 @@ impl Table {
     pub(super) fn exact_key(&self, attributes: &Item) -> Result<Option<Key>, Rejection> {
         let key = self.key(attributes)?;
         Ok(key.filter(|(_, sort)| attributes.len() == 1 + usize::from(sort.is_some())))
+    }
+
+    /// Explains why `attributes` have no key of this table, without their values. `what` says whether they are a key or an item.
+    pub(super) fn wrong_key(&self, table: &str, what: &str, attributes: &Item) -> Rejection {
+        let keys = Vec::from_iter(self.key_names());
+        let mut given = Vec::from_iter(attributes.keys());
+        given.sort_by_key(|name| (keys.iter().position(|key| key == name).unwrap_or(keys.len()), *name));
+        let has_other_type = |name: &&&String| {
+            attributes.get(**name).is_some_and(|value| KeyValue::new(value).is_none() || !self.fits(name, value))
+        };
+        let problem = match keys.iter().find(has_other_type) {
+            Some(name) => format!("the code gives the key {name:?} another type than it has in table {table:?}"),
+            None => format!("the code uses {what} {given:?}, but table {table:?} has the key {keys:?}"),
+        };
+        // The library recognises a wrong key by the first words, which are DynamoDB's.
+        Rejection::invalid(format!("the key does not match the schema: {problem}; {SAME_KEYS}"))
     }
 
     /// Returns one page of the table or of an index, whose items `partition` selects by name and value of the partition

@@ -68,9 +68,9 @@ impl Tables {
         self.tables.get_mut(name).ok_or_else(|| Rejection::no_table(name))
     }
 
-    pub(super) fn get(&self, table: &str, key: &Item) -> Result<Option<Item>, Rejection> {
-        let table = self.table(table)?;
-        let key = table.exact_key(&normalize_item(key)?)?.ok_or_else(wrong_key)?;
+    pub(super) fn get(&self, name: &str, key: &Item) -> Result<Option<Item>, Rejection> {
+        let table = self.table(name)?;
+        let key = table.exact_key(&normalize_item(key)?)?.ok_or_else(|| table.wrong_key(name, "the key", key))?;
         Ok(table.get(&key).cloned())
     }
 
@@ -85,7 +85,7 @@ impl Tables {
     /// Carries out a single write, whose error has the existing item even if the request does not ask for it.
     fn write(&mut self, action: &Action) -> Result<(), WriteError> {
         let table = self.table(&action.table)?;
-        let key = action.key(table)?.ok_or_else(wrong_key)?;
+        let key = action.key(table)?.ok_or_else(|| action.wrong_key(table))?;
         match action.run(table, &key) {
             Ok(item) => Ok(self.replace(&action.table, key, item)?),
             Err(Failure::Condition(item)) => {
@@ -100,7 +100,9 @@ impl Tables {
 
     pub(super) fn delete_batch(&mut self, name: &str, keys: &[Item]) -> Result<(), Rejection> {
         let table = self.table(name)?;
-        let found = keys.iter().map(|key| table.exact_key(&normalize_item(key)?)?.ok_or_else(wrong_key));
+        let found = keys
+            .iter()
+            .map(|key| table.exact_key(&normalize_item(key)?)?.ok_or_else(|| table.wrong_key(name, "the key", key)));
         let found = found.collect::<Result<BTreeSet<Key>, Rejection>>()?;
         if found.len() != keys.len() || !(1..=MAX_BATCH).contains(&keys.len()) {
             return Err(Rejection::invalid(format!("a batch deletes 1 to {MAX_BATCH} different items")));
@@ -136,13 +138,14 @@ impl Tables {
         let mut writes = Vec::new();
         let mut reasons = Vec::new();
         for (action, key) in actions.iter().zip(keys) {
-            let result = match key {
-                Some(key) => action.run(self.table(&action.table)?, &key).map(|item| (&action.table, key, item)),
-                None => Err(wrong_key().into()),
+            let table = self.table(&action.table)?;
+            let Some(key) = key else {
+                reasons.push(action.wrong_key(table).into_reason());
+                continue;
             };
-            match result {
-                Ok(write) => {
-                    writes.push(write);
+            match action.run(table, &key) {
+                Ok(item) => {
+                    writes.push((&action.table, key, item));
                     reasons.push(CancelReason::new(CancelCode::None));
                 }
                 Err(failure) => reasons.push(action.cancel_reason(failure)?),
@@ -179,8 +182,4 @@ impl Tables {
         self.table_mut(table)?.write(key, item, sequence, now);
         Ok(())
     }
-}
-
-fn wrong_key() -> Rejection {
-    Rejection::invalid("the key does not match the schema of the table")
 }

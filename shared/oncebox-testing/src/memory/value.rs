@@ -15,10 +15,14 @@ const MAX_DIGITS: u64 = 38;
 
 /// Checks an item and writes its numbers and sets in one form, so that equal items are `==`.
 pub(super) fn normalize_item(item: &Item) -> Result<Item, Rejection> {
-    if item.contains_key("") {
+    normalize_fields(item, 1)
+}
+
+fn normalize_fields(fields: &Item, depth: usize) -> Result<Item, Rejection> {
+    if fields.contains_key("") {
         return Err(Rejection::invalid("an attribute name is empty"));
     }
-    item.iter().map(|(name, value)| Ok((name.clone(), normalize(value, 1)?))).collect()
+    fields.iter().map(|(name, value)| Ok((name.clone(), normalize(value, depth)?))).collect()
 }
 
 /// Checks a value at a level of nesting, and writes its numbers and sets in one form.
@@ -37,10 +41,7 @@ pub(super) fn normalize(value: &AttributeValue, depth: usize) -> Result<Attribut
         AttributeValue::L(values) => {
             AttributeValue::L(values.iter().map(|value| normalize(value, depth + 1)).collect::<Result<_, _>>()?)
         }
-        AttributeValue::M(fields) => {
-            let fields = fields.iter().map(|(name, value)| Ok((name.clone(), normalize(value, depth + 1)?)));
-            AttributeValue::M(fields.collect::<Result<_, Rejection>>()?)
-        }
+        AttributeValue::M(fields) => AttributeValue::M(normalize_fields(fields, depth + 1)?),
         AttributeValue::Null(false) => return Err(Rejection::invalid("NULL must have the value true")),
         other => other.clone(),
     })
