@@ -6,10 +6,12 @@ mod expressions;
 mod limits;
 mod lists;
 mod pages;
+mod refusals;
 mod store;
 mod transactions;
 mod typed;
 mod writes;
+mod wrong_keys;
 
 use futures::future::BoxFuture;
 use oncebox_tests::{Dynoxide, MiniStack};
@@ -30,10 +32,7 @@ checks! {
         nothing_is_written_if_one_action_fails,
         a_condition_check_writes_nothing,
         a_delete_of_a_missing_item_succeeds,
-        two_actions_on_one_item_are_rejected,
         invalid_actions_are_reported_at_their_positions,
-        a_key_attribute_cannot_be_updated,
-        an_empty_key_is_rejected,
         a_missing_table_can_be_created_later,
         a_repeated_token_has_no_effect,
         a_repeated_token_does_not_restore_a_deleted_item,

@@ -49,7 +49,7 @@ impl TestStore {
         Self::emulated(Kind::MiniStack, endpoint, &format!("{:012}", account + 1)).await
     }
 
-    async fn emulated(kind: Kind, endpoint: &str, account: &str) -> Self {
+    pub(crate) async fn emulated(kind: Kind, endpoint: &str, account: &str) -> Self {
         let client = dynamo_client(endpoint, account);
         let by_group =
             IndexSpec { name: BY_GROUP, partition_key: "group", sort_key: "rank", sort_type: ScalarAttributeType::N };
@@ -113,7 +113,7 @@ pub(crate) fn put(item: Item) -> TransactWriteItem {
     put_into(SINGLES, item)
 }
 
-fn put_into(table: &str, item: Item) -> TransactWriteItem {
+pub(crate) fn put_into(table: &str, item: Item) -> TransactWriteItem {
     let put = Put::builder().table_name(table).set_item(Some(item)).build().unwrap();
     TransactWriteItem::builder().put(put).build()
 }

@@ -3,8 +3,7 @@ use oncebox::dynamodb::{CancelCode, CancelReason, WriteError};
 use oncebox_testing::{item, text};
 
 use crate::store::{
-    ABSENT, EXISTS, INVALID, Kind, ROWS, SINGLES, TestStore, action, add, check, delete, key, only_if, put, put_if,
-    row, update,
+    ABSENT, EXISTS, ROWS, SINGLES, TestStore, action, add, check, delete, key, only_if, put, put_if, row,
 };
 
 const FAILED: CancelCode = CancelCode::ConditionalCheckFailed;
@@ -51,11 +50,6 @@ pub(crate) async fn a_delete_of_a_missing_item_succeeds(store: &TestStore) {
     assert_eq!(store.read("b").await, Some(row("b", 1)));
 }
 
-pub(crate) async fn two_actions_on_one_item_are_rejected(store: &TestStore) {
-    assert_eq!(store.rejected(vec![put(row("a", 1)), check("a", ABSENT)], "token").await, INVALID);
-    assert_eq!(store.read("a").await, None);
-}
-
 pub(crate) async fn invalid_actions_are_reported_at_their_positions(store: &TestStore) {
     store.add(SINGLES, [item([("pk", text("a")), ("amount", text("ten"))])]).await;
     let invalid = [CancelCode::None, CancelCode::ValidationError];
@@ -66,21 +60,6 @@ pub(crate) async fn invalid_actions_are_reported_at_their_positions(store: &Test
     let without_sort_key = Put::builder().table_name(ROWS).set_item(Some(key("a"))).build().unwrap();
     let actions = vec![put(row("b", 1)), TransactWriteItem::builder().put(without_sort_key).build()];
     assert_eq!(codes(&store.cancelled(actions).await), invalid);
-}
-
-pub(crate) async fn a_key_attribute_cannot_be_updated(store: &TestStore) {
-    let renamed = action(update("a", "SET pk = :pk", [(":pk", text("b"))]));
-    let result = store.store.transact(vec![renamed], "token").await;
-    if store.kind == Kind::Memory {
-        assert!(matches!(result, Err(WriteError::Cancelled(_) | WriteError::Rejected { .. })), "{result:?}");
-    } else {
-        // Both emulators check this only in UpdateItem.
-        result.unwrap();
-    }
-}
-
-pub(crate) async fn an_empty_key_is_rejected(store: &TestStore) {
-    assert_eq!(store.rejected(vec![put(row("", 1))], "token").await, INVALID);
 }
 
 pub(crate) async fn a_missing_table_can_be_created_later(store: &TestStore) {

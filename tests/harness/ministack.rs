@@ -26,7 +26,7 @@ pub struct MiniStack {
 }
 
 impl MiniStack {
-    /// Starts MiniStack, with the corrections of the runner,
+    /// Starts MiniStack as `make dev` does, with its corrections, permissions and journal,
     /// on a free port of 127.0.0.1 and waits up to 30 seconds until it responds.
     ///
     /// # Errors
@@ -56,6 +56,9 @@ impl MiniStack {
         let process = Command::new(program.with_file_name("python"))
             .args(["-m", "oncebox_dev.server"])
             .current_dir(root.join("infra/dev"))
+            .env("AUTH", "true")
+            .env("PERMISSION_LOG", log.with_extension("permissions"))
+            .env("JOURNAL", log.with_extension("journal"))
             .env("BIND_HOST", address.ip().to_string())
             .env("GATEWAY_PORT", address.port().to_string())
             .env("AWS_EC2_METADATA_DISABLED", "true")

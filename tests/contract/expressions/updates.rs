@@ -101,19 +101,14 @@ pub(super) const DYNOXIDE_IN_TRANSACTION: &[&str] = &[
     "ADD amount :red", "DELETE labels :red",
 ];
 
-/// MiniStack rounds sums to 28 digits, compares the members of number sets as text, and accepts many invalid updates.
+/// MiniStack compares the members of number sets as text, moves the elements of a list too early, and accepts wrong syntax.
+/// The library's typed writes have none of these.
 #[rustfmt::skip]
 pub(super) const MINISTACK: &[&str] = &[
-    "SET price = price + :tiny", "ADD price :tiny", "DELETE sizes :sizes", "ADD sizes :sizes",
-    "SET pieces[9] = :n2, pieces[7] = :n1", "REMOVE pieces[0], pieces[1]", "SET amount = title + :n1",
-    "SET title = list_append(title, :list)", "SET amount = amount + :red", "SET fresh = list_append(pieces, :red)",
-    "SET address[0] = :red", "REMOVE nobody.city", "SET amount", "SET amount = :n1,",
-    "SET amount = :n1 SET title = :a", "SET amount = amount + :n1 + :n2", "SET amount = amount * :n2",
-    "SET title.city = :red", "SET fresh = size(pieces)", "SET fresh = concat(title, :red)", "ADD amount title", "SET amount = :n1, amount = :n2", "SET address.city = :red REMOVE address",
+    "DELETE sizes :sizes", "ADD sizes :sizes", "SET pieces[9] = :n2, pieces[7] = :n1", "REMOVE pieces[0], pieces[1]",
+    "SET amount", "SET amount = :n1,", "SET amount = :n1 SET title = :a", "SET amount = amount + :n1 + :n2",
+    "SET amount = amount * :n2", "SET fresh = size(pieces)", "SET fresh = concat(title, :red)", "ADD amount title",
 ];
 
-/// MiniStack handles these updates correctly only outside of a transaction.
-#[rustfmt::skip]
-pub(super) const MINISTACK_IN_TRANSACTION: &[&str] = &[
-    "SET fresh = :n10s", "amount = :n1", "SET status = :red", "ADD amount :red", "DELETE labels :red", "INCREMENT amount :n1",
-];
+/// MiniStack rejects this update only outside of a transaction.
+pub(super) const MINISTACK_IN_TRANSACTION: &[&str] = &["amount = :n1"];
