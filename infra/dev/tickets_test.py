@@ -72,6 +72,23 @@ class Tickets(Running):
         story = subprocess.run(trace, cwd=self.folder, env=self.environment, capture_output=True, text=True).stdout
         self.assertRegex(story, "(?s)SeatsReserved.*inventory applied.*HoldEnded.*inventory applied")
 
+    def test_another_key_in_the_template_is_named_and_its_event_waits_for_the_correction(self):
+        reservation, _ = self.reserve("e", "no consumer subscribes")
+        template = self.folder / "template.yaml"
+        correct = template.read_text()
+        template.write_text(correct.replace("Name: account_id", "Name: accountId"))
+        self.printed("Reloaded the template")
+
+        charge = {"amount": 9000, "reference": reservation}
+        webhook = {"id": "evt_2", "type": "charge.succeeded", "created": int(time.time()), "data": {"object": charge}}
+        self.run_command("--send", "payments", "-", text=json.dumps(webhook))
+        printed = self.printed("evt_2 +will be retried")
+        self.assertIn('payments  uses the key ["account_id"], but the table accounts has the key ["accountId"]; use the same', printed)
+        self.assertNotIn("org-1", printed)
+
+        template.write_text(correct)
+        self.printed(r"evt_2 +applied, .*held -> paid")
+
     def test_what_code_and_template_disagree_about_is_a_warning(self):
         """The last test by its name, because it leaves a typo in the template."""
         self.assertNotIn("warning", self.log.read_text())
