@@ -26,6 +26,8 @@ def handler(batch: dict, context) -> dict:
 
 def charge(event: dict) -> None:
     order = event["data"]
+    if order["amount_cents"] < 0 or order["amount_cents"] % 1:
+        raise ValueError("amount_cents is negative or fractional")
     debit = {
         "TableName": os.environ["ACCOUNTS_TABLE"],
         "Key": {"account_id": {"S": order["account_id"]}},

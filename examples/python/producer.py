@@ -8,10 +8,13 @@ from datetime import datetime, timezone
 
 import boto3
 
+MAX_CENTS = 1_000_000_000_000
 dynamodb = boto3.client("dynamodb")
 
 
 def place_order(order: dict) -> None:
+    if type(order["amount_cents"]) is not int or not 1 <= order["amount_cents"] <= MAX_CENTS:
+        raise ValueError(f"amount_cents must be an integer from 1 to {MAX_CENTS}")
     put_order = {
         "TableName": os.environ["ORDERS_TABLE"],
         "Item": {"order_id": {"S": order["order_id"]}, "amount_cents": {"N": str(order["amount_cents"])}},

@@ -30,6 +30,10 @@ export async function handler(batch: Batch) {
 }
 
 async function charge(event: Event): Promise<void> {
+  // JSON.parse has rounded an integer that is not safe.
+  if (!Number.isSafeInteger(event.data.amount_cents) || event.data.amount_cents < 0) {
+    throw new RangeError("amount_cents is negative, fractional or too large");
+  }
   const debit = {
     TableName: process.env.ACCOUNTS_TABLE,
     Key: { account_id: { S: event.data.account_id } },

@@ -3,11 +3,15 @@
 import { randomUUID } from "node:crypto";
 import { DynamoDBClient, type Put, TransactWriteItemsCommand } from "@aws-sdk/client-dynamodb";
 
+const MAX_CENTS = 1_000_000_000_000;
 const dynamodb = new DynamoDBClient();
 
 export type Order = { order_id: string; account_id: string; sku: string; quantity: number; amount_cents: number };
 
 export async function placeOrder(order: Order): Promise<void> {
+  if (!Number.isInteger(order.amount_cents) || order.amount_cents < 1 || order.amount_cents > MAX_CENTS) {
+    throw new RangeError(`amount_cents must be an integer from 1 to ${MAX_CENTS}`);
+  }
   const putOrder: Put = {
     TableName: process.env.ORDERS_TABLE,
     Item: { order_id: { S: order.order_id }, amount_cents: { N: String(order.amount_cents) } },

@@ -18,8 +18,8 @@ enum Language {
 }
 
 impl Language {
-    /// Calls an exported function with `arguments`, a JSON list, and returns its result.
-    fn call(self, stack: &Stack, [module, function]: [&str; 2], arguments: &Value) -> Value {
+    /// Calls an exported function with `arguments`, a JSON list. Returns its result, or what it has printed about its failure.
+    fn call(self, stack: &Stack, [module, function]: [&str; 2], arguments: &Value) -> Result<Value, String> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize().unwrap();
         let (folder, program, options, code) = match self {
             Self::Python => (
@@ -55,19 +55,38 @@ impl Language {
             .env("INBOX_TABLE", stack.name(["tables", "inbox"]))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
             .spawn()
             .expect("`make test-all` installs Python's packages, and Node 20 must be on the PATH");
         process.stdin.take().unwrap().write_all(arguments.to_string().as_bytes()).unwrap();
         let output = process.wait_with_output().unwrap();
-        assert!(output.status.success(), "{self:?} {module}: `make examples` builds what the tests need");
-        serde_json::from_slice(&output.stdout).unwrap()
+        if !output.status.success() {
+            return Err(format!("{self:?} {module}: {}", String::from_utf8_lossy(&output.stderr)));
+        }
+        Ok(serde_json::from_slice(&output.stdout).unwrap())
     }
 
-    fn place(self, stack: &Stack, order_id: &str) {
+    fn place(self, stack: &Stack, order_id: &str, cents: &Value) -> Result<Value, String> {
         let order =
-            json!({"order_id": order_id, "account_id": "a-1", "sku": "pen", "quantity": 1, "amount_cents": 500});
+            json!({"order_id": order_id, "account_id": "a-1", "sku": "pen", "quantity": 1, "amount_cents": cents});
         let function = if self == Self::Python { "place_order" } else { "placeOrder" };
-        self.call(stack, ["producer", function], &json!([order]));
+        self.call(stack, ["producer", function], &json!([order]))
+    }
+
+    /// Checks that the producer refuses an invalid amount, and that the consumer lets an event with one fail.
+    fn refuses_invalid_amounts(self, stack: &Stack) {
+        for cents in [json!(-500), json!(4.5), json!(0), json!(u64::MAX)] {
+            let error = self.place(stack, "invalid", &cents).unwrap_err();
+            assert!(error.contains("amount_cents must be an integer from 1 to 1000000000000"), "{error}");
+        }
+        let record = |cents: Value| {
+            let data = json!({"account_id": "a-1", "amount_cents": cents});
+            let event = json!({"id": cents.to_string(), "source": "/shop", "type": "OrderPlaced", "data": data});
+            json!({"messageId": cents.to_string(), "body": event.to_string()})
+        };
+        let batch = json!({"Records": [record(json!(-500)), record(json!(4.5))]});
+        let response = self.call(stack, ["consumer", "handler"], &json!([batch, null])).unwrap();
+        assert_eq!(response["batchItemFailures"], json!([{"itemIdentifier": "-500"}, {"itemIdentifier": "4.5"}]));
     }
 
     /// Delivers a message to the consumer `billing` in this language, and returns the account's balance afterwards.
@@ -75,7 +94,9 @@ impl Language {
         let batch: Value = serde_json::from_str(&SqsBatch::standard("billing").record("m-1", body).to_json()).unwrap();
         let response = match self {
             Self::Rust => stack.invoke("billing", &batch).await.unwrap(),
-            Self::Python | Self::TypeScript => self.call(stack, ["consumer", "handler"], &json!([batch, null])),
+            Self::Python | Self::TypeScript => {
+                self.call(stack, ["consumer", "handler"], &json!([batch, null])).unwrap()
+            }
         };
         assert_eq!(response["batchItemFailures"], json!([]), "{self:?}: {response}");
         let account = stack.item("accounts", ["account_id", "a-1"]).await;
@@ -103,6 +124,9 @@ async fn orders_of_a_python_or_typescript_producer_are_applied_once_by_consumers
     create_account_and_stock(&stack).await;
     // The test delivers the messages itself.
     stack.enable_event_sources("billing", false).await.unwrap();
+    Python.refuses_invalid_amounts(&stack);
+    TypeScript.refuses_invalid_amounts(&stack);
+    assert!(stack.items("orders").await.is_empty());
     let mut balance = 10_000;
     for (producer, consumers) in [
         (Python, [Python, Python, Rust, TypeScript]),
@@ -110,7 +134,7 @@ async fn orders_of_a_python_or_typescript_producer_are_applied_once_by_consumers
         (TypeScript, [TypeScript, TypeScript, Rust, Python]),
     ] {
         let order_id = format!("o-{balance}");
-        producer.place(&stack, &order_id);
+        producer.place(&stack, &order_id, &json!(500)).expect("`make examples` builds what the tests need");
         let message = order_placed(&stack, &order_id).await;
         balance -= 500;
         for consumer in consumers {
