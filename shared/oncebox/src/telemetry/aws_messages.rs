@@ -52,8 +52,32 @@ const KNOWN_REASONS: &[&str] = &[
 /// The words after which a known reason quotes values.
 const QUOTES: [&str; 4] = ["numeric value", "lowerBound", "lower bound operand", "supported limits"];
 
-/// Returns the beginning of a service's message that cannot quote values of the request, if there is one.
+/// Returns cause and remedy if a code says that the credentials no longer work. Some services add `Exception` to these codes.
+pub(super) fn about_credentials(code: &str) -> Option<&'static str> {
+    macro_rules! with_remedy {
+        ($cause:literal) => {
+            concat!(
+                $cause,
+                "; sign in again, for example with `aws login`, and use that profile instead of exported keys"
+            )
+        };
+    }
+    match code.trim_end_matches("Exception") {
+        "ExpiredToken" | "TokenRefreshRequired" => Some(with_remedy!("the credentials have expired")),
+        "RequestExpired" => Some(with_remedy!("the credentials have expired, unless this machine's clock is wrong")),
+        "InvalidClientTokenId" | "UnrecognizedClient" => {
+            Some(with_remedy!("the credentials are invalid or have expired"))
+        }
+        _ => None,
+    }
+}
+
+/// Returns the beginning of a service's message that cannot quote values of the request, if there is one. A message about
+/// the credentials is replaced.
 pub(crate) fn without_values<'a>(code: &str, message: &'a str) -> Option<&'a str> {
+    if let Some(explanation) = about_credentials(code) {
+        return Some(explanation);
+    }
     if !QUOTING_CODES.iter().any(|part| code.contains(part)) {
         return Some(message);
     }
@@ -80,6 +104,15 @@ mod tests {
         ] {
             assert_eq!(without_values("ValidationException", message), Some(message));
         }
+    }
+
+    #[test]
+    fn expired_credentials_get_a_remedy_instead_of_the_message() {
+        for code in ["ExpiredToken", "ExpiredTokenException", "RequestExpired", "InvalidClientTokenId"] {
+            let shown = without_values(code, "The token SECRET is expired").unwrap();
+            assert!(shown.contains("sign in again") && !shown.contains("SECRET"), "{shown}");
+        }
+        assert_eq!(without_values("ExpiredNextTokenException", "SECRET"), None);
     }
 
     #[test]

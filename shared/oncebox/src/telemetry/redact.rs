@@ -5,7 +5,7 @@ use std::{fmt, iter};
 
 use aws_sdk_dynamodb::error::ErrorMetadata;
 
-use super::aws_messages::without_values;
+use super::aws_messages::{about_credentials, without_values};
 
 /// Formats an error and its sources in one line, without payload.
 ///
@@ -192,7 +192,7 @@ fn aws_message(response: &ErrorMetadata) -> String {
     let code = response.code().unwrap_or("no code");
     let message = match response.message() {
         Some(message) => without_values(code, message).unwrap_or("message redacted"),
-        None => "no message",
+        None => about_credentials(code).unwrap_or("no message"),
     };
     let request = response.extra("aws_request_id").unwrap_or("unknown");
     format!("{code}: {message} (request {request})")
