@@ -104,5 +104,14 @@ async fn run(arguments: Arguments) -> Result<u8, Failure> {
         }
     };
     // What could not be read can be the reason, for example why a consumer was not found.
-    answer.await.inspect_err(|_| aws.gaps.all().iter().for_each(|gap| eprintln!("note: {}", wording::printable(gap))))
+    let answer = answer.await.inspect_err(|_| aws.gaps.all().iter().for_each(|gap| note(gap)));
+    // The error of an event that was not published does not have the cause.
+    if let Some(advice) = aws.sign_in.advice() {
+        note(&advice);
+    }
+    answer
+}
+
+fn note(text: &str) {
+    eprintln!("note: {}", wording::printable(text));
 }

@@ -3,9 +3,11 @@ use std::time::Duration;
 
 use aws_config::retry::RetryConfig;
 use aws_config::timeout::TimeoutConfig;
+use aws_credential_types::provider::SharedCredentialsProvider;
 use oncebox::dynamodb::Database;
 use oncebox::relay::Publisher;
 
+use super::credentials::SignIn;
 use super::gaps::Gaps;
 use crate::failure::Failure;
 
@@ -17,6 +19,7 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct Aws {
     /// What these clients could not read.
     pub(crate) gaps: Gaps,
+    pub(crate) sign_in: SignIn,
     pub(crate) database: Database,
     pub(crate) publisher: Arc<dyn Publisher>,
     pub(crate) cloudformation: aws_sdk_cloudformation::Client,
@@ -33,21 +36,23 @@ pub(crate) struct Aws {
 }
 
 impl Aws {
-    /// Reads account, Region and endpoint from the environment.
+    /// Reads credentials, Region and endpoint from the environment.
     pub(crate) async fn connect() -> Result<Self, Failure> {
         // The SDK panics with an empty address.
         if std::env::var_os("AWS_ENDPOINT_URL").is_some_and(|address| address.is_empty()) {
             return Err(Failure::Usage("AWS_ENDPOINT_URL is empty; remove it, or set it to an address".into()));
         }
         let config = oncebox::aws::config().await;
-        if config.region().is_none() {
+        let Some(region) = config.region() else {
             return Err(Failure::Usage(
                 "there is no Region; set AWS_REGION, or AWS_PROFILE to a profile with one".into(),
             ));
-        }
+        };
+        let sign_in = SignIn::start(&config, region).await?;
         let timeouts = config.timeout_config().map(TimeoutConfig::to_builder).unwrap_or_default();
         let timeouts = timeouts.operation_attempt_timeout(REQUEST_TIMEOUT);
-        let config = config.into_builder().timeout_config(timeouts.clone().build()).build();
+        let config = config.into_builder().credentials_provider(SharedCredentialsProvider::new(sign_in.clone()));
+        let config = config.timeout_config(timeouts.clone().build()).build();
         // Others in the account can use up the few searches per second that CloudWatch Logs accepts.
         let logs = aws_sdk_cloudwatchlogs::config::Builder::from(&config)
             .retry_config(RetryConfig::standard().with_max_attempts(6));
@@ -58,6 +63,7 @@ impl Aws {
             .timeout_config(timeouts.operation_timeout(3 * REQUEST_TIMEOUT).build());
         Ok(Self {
             gaps: Gaps::default(),
+            sign_in,
             database: oncebox::aws::database(&database.build()),
             publisher: oncebox::aws::publisher(&config),
             cloudformation: aws_sdk_cloudformation::Client::new(&config),

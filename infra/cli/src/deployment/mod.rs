@@ -7,6 +7,7 @@ pub(crate) mod audit;
 pub(crate) mod aws;
 pub(crate) mod cases;
 pub(crate) mod channels;
+mod credentials;
 pub(crate) mod discovery;
 pub(crate) mod dry_run;
 pub(crate) mod entity;

@@ -21,6 +21,7 @@ mod routes;
 mod scale;
 mod scans;
 mod setup;
+mod sign_in;
 mod stages;
 mod status;
 mod support;
