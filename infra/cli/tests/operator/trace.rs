@@ -225,6 +225,15 @@ async fn a_mistyped_id_does_not_sound_healthy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_entity_without_events_can_be_older_than_the_kept_days() {
+    let aws = FakeAws::start(1, |_, _| {}).await;
+    for searched in ["Order#order-1", "order-1"] {
+        let told = aws.text(&["trace", searched]);
+        assert!(told.contains("The outbox outbox keeps events for 7 days"), "{told}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_webhook_and_the_events_that_it_caused_are_one_story() {
     let aws = FakeAws::start(1, |call, answer| {
         if let Some(settings) = answer.output.pointer_mut("/Functions/0/Environment/Variables") {

@@ -33,6 +33,7 @@ use crate::deployment::system::{CONCURRENT_REQUESTS, Function, KEEP_EVENTS, Syst
 use crate::progress;
 use crate::rules::{self, Warning};
 use crate::shell::{command, quoted};
+use crate::wording::count;
 
 /// Events whose consumers are asked at the same time.
 const CONCURRENT_EVENTS: usize = 2;
@@ -100,6 +101,13 @@ impl Tracer<'_> {
             "Check the id: only a whole id is found, not a part of it."
         };
         trace.limits.push(first.into());
+        for table in self.system.values("OUTBOX_TABLE") {
+            // An outbox that keeps nothing is explained for every entity.
+            if let days @ 1.. = self.system.keep_days(table) {
+                let days = count(days as usize, "day");
+                trace.limits.push(format!("The outbox {table} keeps events for {days}, so older ones are not found."));
+            }
+        }
         trace
             .limits
             .push("If this is the id of an event, no consumer has applied it, or the inbox has forgotten it.".into());
