@@ -194,7 +194,7 @@ def deployed(aws: Clients, stack: str, *arguments, retries: int = KEY_RETRIES) -
     except RuntimeError as error:
         reasons = []
         with contextlib.suppress(BotoCoreError, ClientError):
-            reasons = [f"{name}: {reason}" for name, reason in failures(aws, stack).values()]
+            reasons = [f"{name}: {reason}" for name, reason in failures(aws, stack, getattr(error, "events", None)).values()]
         problem = "\n".join([f"the stack {stack} was not created", *(reasons or [str(error)])])
         if not (retries and MISSING_KEY.search(problem)):
             raise RuntimeError(problem) from error

@@ -39,13 +39,11 @@ class Updates(Probes):
     def _outcome(self, parameters: dict[str, str]) -> tuple[str, list[str]]:
         """Returns the status with which this update has ended, and its failures, also in nested stacks."""
         name = self._names.stack
-        earlier = stack.failures(self._aws, name)
         try:
             self._names = stack.update(self._aws, name, TEMPLATE, self._packages, self._parameters | parameters)
         except OperationError as error:
-            found = stack.failures(self._aws, name, error.events)
-            new = [f"{resource}: {reason}" for event, (resource, reason) in found.items() if event not in earlier]
-            return error.status, new or [f"{name}: {error}"]
+            failures = [f"{resource}: {reason}" for resource, reason in stack.failures(self._aws, name, error.events).values()]
+            return error.status, failures or [f"{name}: {error}"]
         return "UPDATE_COMPLETE", []
 
 

@@ -3,6 +3,7 @@
 import contextlib
 import functools
 import socket
+from datetime import datetime
 from pathlib import Path
 
 from bootstrap import LOCAL
@@ -35,19 +36,22 @@ def update(aws: dict, stack: str, path: Path, binaries: Path, parameters: dict[s
     return stacks.update(aws, stack, template, Binaries(binaries, LOCAL / "package"), parameters)
 
 
-def failures(aws: dict, stack: str, events: list[dict] | None = None) -> dict[str, tuple[str, str]]:
+def failures(aws: dict, stack: str, events: list[dict] | None = None, since: datetime | None = None) -> dict[str, tuple[str, str]]:
     """Returns the logical id and the reason of each failure by its event, also in nested stacks, whose parent omits the reason.
 
-    `events` replace those of the stack itself.
+    With the `events` of an operation, it returns only the failures of that operation.
     """
-    pages = aws["cloudformation"].get_paginator("describe_stack_events").paginate(StackName=stack)
-    events = events or [each for page in pages for each in page["StackEvents"]]
+    if events:
+        since = min(each["Timestamp"] for each in events)
+    else:
+        pages = aws["cloudformation"].get_paginator("describe_stack_events").paginate(StackName=stack)
+        events = [each for page in pages for each in page["StackEvents"] if not since or each["Timestamp"] >= since]
     failed = [each for each in events if each["ResourceStatus"].endswith("_FAILED")]
     nested = {each.get("PhysicalResourceId") for each in failed if each["ResourceType"] == "AWS::CloudFormation::Stack"}
     found = {}
     for each in filter(None, nested - {each["StackId"] for each in failed}):
         with contextlib.suppress(ClientError):  # it failed before it was created
-            found |= failures(aws, each)
+            found |= failures(aws, each, since=since)
     return found | {each["EventId"]: (each["LogicalResourceId"], each.get("ResourceStatusReason", "")) for each in reversed(failed)}
 
 

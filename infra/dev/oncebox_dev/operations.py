@@ -15,6 +15,7 @@ from .clients import Clients, Json
 
 PAUSE_SECONDS = 1
 POLLS = 3600  # on AWS, an update of nested stacks and its rollback can take a long time
+QUICK_POLLS = 5  # with shorter pauses, because the emulator is often done by then
 IDLE_POLLS = 120  # while nothing is in progress, and the operation has no result
 REQUESTS = 10  # while the stack seems to be busy
 REFUSALS = ("AlreadyExistsException", "ValidationError")  # also of a request that is repeated because its answer was lost
@@ -93,7 +94,7 @@ class _Operation:
     def _result(self) -> tuple[str, list[Json]]:
         """Returns the status with which the operation has ended, and its latest events."""
         idle = 0
-        for _ in range(POLLS):
+        for poll in range(1, POLLS):
             events = self._poll()
             if self._kind == "delete" and (_status(events) == "DELETE_COMPLETE" or not (events or self._stack_id)):
                 return "DELETE_COMPLETE", []  # whoever has deleted it
@@ -106,7 +107,7 @@ class _Operation:
             idle = 0 if is_running else idle + 1
             if idle == IDLE_POLLS:
                 break
-            time.sleep(PAUSE_SECONDS)
+            time.sleep(PAUSE_SECONDS * min(1, poll / QUICK_POLLS))
         raise RuntimeError(f"CloudFormation reports no result of the request to {self._kind} {self._stack}; see the events of that stack")
 
     def _is_final(self, status: str) -> bool:

@@ -14,6 +14,8 @@ from oncebox_dev import operations
 from oncebox_dev.clients import clients
 from oncebox_dev.emulator import Emulator
 from oncebox_dev.operations import OperationError
+from oncebox_dev.stack import Names, put
+from probes_of_updates import Updates
 
 from .unreliable import Stale
 
@@ -70,6 +72,24 @@ class OnEmulator(unittest.TestCase):
                 with self.subTest(stale.pattern):
                     self.lifecycle(aws)
         self.assertEqual(set(stale.served), {"CreateStack", "UpdateStack", "DeleteStack"})
+
+    def test_a_probe_gets_only_the_failures_of_its_own_update_in_a_nested_stack(self):
+        aws, name = clients(self.endpoint), "parent"
+        aws["s3"].create_bucket(Bucket=name)
+
+        def body(**resources):
+            url = f"{self.endpoint}/{name}/{put(aws, name, template('A', **resources).encode())}"
+            return template(Child={"Type": "AWS::CloudFormation::Stack", "Properties": {"TemplateURL": url}})
+
+        with Stale(self.endpoint, [True] * 2 + [False, True] * 20) as stale:
+            lagging = clients(stale.endpoint)
+            operations.create(lagging, name, TemplateBody=body())
+            for broken, other in (("First", "Second"), ("Second", "First")):
+                request = body(Url=BROKEN | {"Properties": {"TargetFunctionArn": broken, "AuthType": "AWS_IAM"}})
+                with mock.patch("stack.update", lambda *_, request=request: operations.update(lagging, name, TemplateBody=request)):
+                    problem = Updates(lagging, Names(name), 0, None, {})._update({})
+                self.assertIn(broken, problem)
+                self.assertNotIn(other, problem)
 
     def test_repeated_requests_change_no_result(self):
         with Stale(self.endpoint, [False, True]) as stale:
@@ -162,6 +182,15 @@ class Elsewhere(unittest.TestCase):
         self.pages("CREATE_COMPLETE*", "DELETE_FAILED")
         others = dict.fromkeys(("sqs", "logs", "s3"), mock.MagicMock())
         self.assertEqual(stack.remove(self.aws | others, "s"), ["the stack was not deleted\nit is DELETE_FAILED"])
+
+    def test_earlier_failures_of_a_nested_stack_are_left_out(self):
+        def failure(name, second, **more):
+            event = {"EventId": name, "LogicalResourceId": name, "Timestamp": second, "ResourceStatus": "UPDATE_FAILED"}
+            return event | {"StackId": "id", "ResourceType": "AWS::SNS::Topic"} | more
+
+        self.client.get_paginator().paginate.return_value = [{"StackEvents": [failure("New", 2), failure("Old", 1)]}]
+        events = [failure("Child", 2, ResourceType="AWS::CloudFormation::Stack", PhysicalResourceId="child")]
+        self.assertEqual(list(stack.failures(self.aws, "s", events)), ["New", "Child"])
 
     def test_without_tokens_only_new_events_count(self):
         self.pages("UPDATE_COMPLETE*", "UPDATE_COMPLETE*", "UPDATE_ROLLBACK_COMPLETE UPDATE_COMPLETE*", has_tokens=False)
