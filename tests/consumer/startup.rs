@@ -1,6 +1,7 @@
 //! A consumer that cannot work is not built, and the first connection never prevents a start.
 
 use std::panic::AssertUnwindSafe;
+use std::process::Command;
 use std::sync::Arc;
 
 use futures::FutureExt;
@@ -91,4 +92,33 @@ fn the_settings_of_a_consumer_take_the_usual_spellings() {
         }))
     };
     assert_eq!(read(["\"inbox\"", "1_000", "false"]), read(["inbox", "1000", "off"]));
+}
+
+#[test]
+#[ignore = "a process that another test starts"]
+fn function() {
+    let run = || oncebox::run(|env| env.consumer("payments", ()).on(handle));
+    let runtime = tokio::runtime::Builder::new_multi_thread().build().unwrap();
+    match std::env::var("START").as_deref() {
+        Ok("main") => runtime.block_on(async { run() }),
+        Ok("blocking") => runtime.block_on(runtime.spawn_blocking(run)).unwrap(),
+        Ok("entered") => {
+            let _entered = runtime.enter();
+            run()
+        }
+        _ => {}
+    }
+}
+
+#[test]
+fn an_async_main_is_told_to_remove_its_attribute() {
+    for (start, remedy) in [("main", "remove #[tokio::main]"), ("blocking", "INBOX_TABLE"), ("entered", "INBOX_TABLE")]
+    {
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command.args(["--ignored", "--nocapture", "--exact", "startup::function"]).env_clear();
+        let settings = [("START", start), ("AWS_EC2_METADATA_DISABLED", "true"), ("AWS_REGION", "us-east-1")];
+        let output = command.envs(settings).output().unwrap();
+        let log = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(1) && log.contains(remedy) && !log.contains("panic"), "{start}: {log}");
+    }
 }

@@ -16,6 +16,7 @@ mod sameness;
 mod target;
 mod wiring;
 
+use std::panic;
 use std::process::exit;
 use std::time::Duration;
 
@@ -34,7 +35,11 @@ use crate::config::Reader;
 use crate::telemetry::redacted_message;
 use crate::{Error, aws, telemetry};
 
-/// Runs a consumer, a producer, the relay or the sweeper as a Lambda function. Call it from `main`.
+const INSIDE_A_RUNTIME: &str = "oncebox::run starts an async runtime of its own; remove #[tokio::main] and `async` from \
+    main, and await what you need in the function that you pass to oncebox::run";
+
+/// Runs a consumer, a producer, the relay or the sweeper as a Lambda function. Call it from a `main` without
+/// `#[tokio::main]`.
 ///
 /// It starts logging and an async runtime, creates the AWS clients, and calls `wire` once. If a setting is missing or
 /// invalid, or the function could not work, it logs one error that lists every mistake and exits with status 1.
@@ -60,7 +65,12 @@ pub fn run<F: Function<M>, M>(wire: impl FnOnce(&'static Env) -> F) -> ! {
     telemetry::init();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.unwrap_or_else(|error| cannot_start(&redacted_message(&error)));
+    // Inside another runtime, `block_on` panics. `Handle::try_current` cannot tell, because it also finds a runtime in
+    // `spawn_blocking`, where this function works.
+    let usual_hook = panic::take_hook();
+    panic::set_hook(Box::new(|_| cannot_start(INSIDE_A_RUNTIME)));
     runtime.block_on(async {
+        panic::set_hook(usual_hook);
         let aws = aws::config().await;
         let parts = EnvParts::new(Reader::from_env(), aws::database(&aws), aws);
         parts.database.reporter.serve_process();
