@@ -1,9 +1,11 @@
 //! Numbers, times and removals give the results that their authors expect, and that DynamoDB gives.
 
+use std::collections::BTreeMap;
+
 use aws_sdk_dynamodb::types::{AttributeValue, ConditionCheck, Update};
 use jiff::Timestamp;
 use oncebox::consumer::HandlerError;
-use oncebox::dynamodb::{Table, Write};
+use oncebox::dynamodb::{Table, Write, to_item};
 use oncebox::effect::{Effects, OnConditionFailed, Reads};
 use oncebox::event::Message;
 use oncebox::outbox::{CommitError, Outbox, Transaction};
@@ -240,4 +242,41 @@ fn the_kit_refuses_more_operators_than_dynamodb_allows() {
         check(term, most).unwrap();
         assert!(matches!(check(term, most + 1), Err(CommitError::Rejected(_))), "{term}");
     }
+}
+
+/// Serialises as the numbers of `serde_json` do with its feature `arbitrary_precision`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "$serde_json::private::Number")]
+struct Precise<T> {
+    #[serde(rename = "$serde_json::private::Number")]
+    digits: T,
+}
+
+#[test]
+fn a_json_number_of_arbitrary_precision_is_stored_as_a_number() {
+    let details = || BTreeMap::from([("cents", vec![Precise { digits: "250" }, Precise { digits: LONG }])]);
+    let stored = AttributeValue::M(item([("cents", AttributeValue::L(vec![number(250), number(LONG)]))]));
+    assert_eq!(to_item(&BTreeMap::from([("details", details())])).unwrap()["details"], stored);
+
+    let write = accounts().item("a").set("details", details()).add("paid", Precise { digits: "2" });
+    let commit = async |outbox: &Outbox| outbox.commit(Transaction::new().apply(write)).await.unwrap();
+    given().producer(|kit| kit.outbox()).when_called(commit).then_item("accounts", ["a"], |account| {
+        assert_eq!((&account["details"], &account["paid"]), (&stored, &number(2)));
+    });
+
+    let memory = MemoryStore::new().table("scores", ["round"]);
+    memory.put_value("scores", BTreeMap::from([("round", Precise { digits: "7" })]));
+    assert_eq!(memory.value("scores", Precise { digits: "7" }), Some(json!({ "round": 7 })));
+}
+
+#[test]
+fn a_number_that_is_stored_as_a_map_still_reads() {
+    let stored = AttributeValue::M(item([("$serde_json::private::Number", text("250"))]));
+    let memory = MemoryStore::new().table("accounts", ["id"]);
+    memory.put_item("accounts", item([("id", text("a")), ("cents", stored)]));
+    #[derive(Deserialize)]
+    struct Account {
+        cents: Precise<String>,
+    }
+    assert_eq!(memory.value::<Account>("accounts", "a").unwrap().cents.digits, "250");
 }

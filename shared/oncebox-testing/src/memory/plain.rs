@@ -1,6 +1,7 @@
 //! Writes and reads items as plain Rust values.
 
 use std::any::type_name;
+use std::collections::HashMap;
 
 use aws_sdk_dynamodb::types::AttributeValue;
 use oncebox::dynamodb::{Item, from_item, to_item};
@@ -63,7 +64,8 @@ impl MemoryStore {
 
     #[track_caller]
     pub(crate) fn find(&self, table: &str, key: impl Serialize) -> Option<Item> {
-        let key = serde_dynamo::to_attribute_value(key).expect("the key cannot be serialised");
+        let key = to_item(&HashMap::from([("key", key)])).ok().and_then(|mut item| item.remove("key"));
+        let key = key.expect("the key cannot be serialised");
         self.with(table, |table| match key {
             AttributeValue::L(values) if table.has_sort_key() => table.find(&values).cloned(),
             // `["a-1"]`, as for `item`. A list of numbers is a binary key.

@@ -26,7 +26,29 @@ pub struct NotAnItem(&'static str);
 /// # Errors
 /// Returns [`NotAnItem`] if the value is not a struct or a map, or cannot be serialised.
 pub fn to_item<T: Serialize>(value: &T) -> Result<Item, NotAnItem> {
-    serde_dynamo::to_item(value).map_err(|_| NotAnItem(type_name::<T>()))
+    let mut item: Item = serde_dynamo::to_item(value).map_err(|_| NotAnItem(type_name::<T>()))?;
+    item.values_mut().for_each(unwrap_numbers);
+    Ok(item)
+}
+
+/// Converts the value of one attribute, as [`to_item`] does.
+pub(super) fn to_attribute<T: Serialize>(value: &T) -> Option<AttributeValue> {
+    let mut value = serde_dynamo::to_attribute_value(value).ok()?;
+    unwrap_numbers(&mut value);
+    Some(value)
+}
+
+/// Turns the numbers of a `serde_json::Value` into numbers. If any crate of a program turns on `arbitrary_precision`,
+/// `serde_json` serialises each of them as a map with a private key.
+fn unwrap_numbers(value: &mut AttributeValue) {
+    match value {
+        AttributeValue::L(values) => values.iter_mut().for_each(unwrap_numbers),
+        AttributeValue::M(members) => match members.get("$serde_json::private::Number") {
+            Some(AttributeValue::S(digits)) if members.len() == 1 => *value = AttributeValue::N(digits.clone()),
+            _ => members.values_mut().for_each(unwrap_numbers),
+        },
+        _ => {}
+    }
 }
 
 pub(crate) fn to_put<T: Serialize>(table: String, value: &T) -> Result<Put, NotAnItem> {

@@ -50,15 +50,27 @@ fn list<'de, V: Visitor<'de>>(
     visitor.visit_seq(SeqDeserializer::new(values.map(|value| Exact(value, long))))
 }
 
+fn is_json(target: &str) -> bool {
+    [type_name::<serde_json::Value>(), type_name::<serde_json::Number>()].contains(&target)
+}
+
+/// Lets `serde_json` parse a number for one of its own types, which keep all digits with its feature `arbitrary_precision`.
+fn json_number<'de, V: Visitor<'de>>(text: &str, visitor: V) -> Result<V::Value, Error> {
+    text.parse()
+        .and_then(|number: serde_json::Number| number.deserialize_any(visitor))
+        .map_err(serde::de::Error::custom)
+}
+
 /// Implements methods that give a long number in the form that `$form` returns.
 macro_rules! methods {
     ($form:expr => $($method:ident($($name:ident: $type:ty),*))*) => {$(
         fn $method<V: Visitor<'de>>(self, $($name: $type,)* visitor: V) -> Result<V::Value, Error> {
             let (Self(value, long), target) = (self, type_name::<V::Value>());
-            let form: fn(Long, &str) -> Long = $form;
+            let form: fn(Long) -> Long = $form;
             match value {
                 AttributeValue::N(text) if target.contains("Decimal") => visitor.visit_string(text),
-                AttributeValue::N(text) => match form(long, target) {
+                AttributeValue::N(text) if is_json(target) && is_long(&text) => json_number(&text, visitor),
+                AttributeValue::N(text) => match form(long) {
                     Long::Digits if is_long(&text) => visitor.visit_string(text),
                     Long::OtherText if is_long(&text) => visitor.visit_str("?"),
                     _ => plain(AttributeValue::N(text)).$method($($name,)* visitor),
@@ -91,12 +103,12 @@ impl<'de> Deserializer<'de> for Exact {
 
     large_integers! { deserialize_i128 => visit_i128 deserialize_u128 => visit_u128 }
 
-    methods! { |long, target| if target == type_name::<serde_json::Value>() { Long::Number } else { long } => deserialize_any() }
+    methods! { |long| long => deserialize_any() }
 
-    methods! { |_, _| Long::Digits => deserialize_str() deserialize_string() deserialize_bytes() deserialize_byte_buf() }
+    methods! { |_| Long::Digits => deserialize_str() deserialize_string() deserialize_bytes() deserialize_byte_buf() }
 
     methods! {
-        |_, _| Long::Number =>
+        |_| Long::Number =>
         deserialize_ignored_any() deserialize_bool() deserialize_char() deserialize_identifier()
         deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_f32()
         deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_f64()

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::exact::{self, Long, is_long};
+use crate::dynamodb::structs::to_attribute;
 use crate::dynamodb::{Item, mismatch};
 use crate::event::inspect::{self, Unwritable};
 
@@ -32,7 +33,7 @@ impl<T: Serialize> IntoAttribute<()> for T {
     fn into_attribute(self) -> Result<AttributeValue, String> {
         // `serde_dynamo` cannot write `i128` and `u128`, and its error can quote the value.
         let large_integer = || serde_json::to_string(&self).ok().filter(|text| text.parse::<BigDecimal>().is_ok());
-        let value = serde_dynamo::to_attribute_value(&self).ok().or_else(|| large_integer().map(AttributeValue::N));
+        let value = to_attribute(&self).or_else(|| large_integer().map(AttributeValue::N));
         let value = value.ok_or_else(|| {
             format!(
                 "has the type {}, which cannot be stored; the keys of a map must be strings or numbers, a field cannot \
