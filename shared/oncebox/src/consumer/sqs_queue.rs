@@ -1,4 +1,5 @@
 use aws_sdk_sqs::Client;
+use aws_sdk_sqs::config::endpoint::{DefaultResolver, Params, ResolveEndpoint};
 use aws_sdk_sqs::types::{
     BatchResultErrorEntry, ChangeMessageVisibilityBatchRequestEntry, DeleteMessageBatchRequestEntry,
 };
@@ -18,14 +19,16 @@ pub(super) struct SqsQueue {
     client: OnceCell<Client>,
 }
 
-/// Returns the URL of a queue, which contains the last three parts of its ARN.
-fn queue_url(arn: &str) -> Result<String, &'static str> {
+/// Returns the URL of a queue, which contains the last three parts of its ARN. The SDK knows the domain of each partition.
+async fn queue_url(arn: &str) -> Result<String, Error> {
     let mut parts = arn.rsplitn(4, ':');
     match (parts.next(), parts.next(), parts.next()) {
         (Some(name), Some(account), Some(region)) if parts.next().is_some() => {
-            Ok(format!("https://sqs.{region}.amazonaws.com/{account}/{name}"))
+            let region = Params::builder().region(region).build()?;
+            let endpoint = ResolveEndpoint::resolve_endpoint(&DefaultResolver::new(), &region).await?;
+            Ok(format!("{}/{account}/{name}", endpoint.url()))
         }
-        _ => Err("the record has no valid eventSourceARN"),
+        _ => Err("the record has no valid eventSourceARN".into()),
     }
 }
 
@@ -41,7 +44,7 @@ impl SqsQueue {
 impl Queue for SqsQueue {
     fn delay<'a>(&'a self, queue_arn: &'a str, entries: &'a [(String, u32)]) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
-            let url = queue_url(queue_arn)?;
+            let url = queue_url(queue_arn).await?;
             change_visibility(self.client().await, &url, entries).await
         })
     }
@@ -52,7 +55,8 @@ impl Queue for SqsQueue {
                 DeleteMessageBatchRequestEntry::builder().id(index.to_string()).receipt_handle(receipt_handle).build()
             });
             let entries = entries.collect::<Result<Vec<_>, _>>()?;
-            let request = self.client().await.delete_message_batch().queue_url(queue_url(queue_arn)?);
+            let url = queue_url(queue_arn).await?;
+            let request = self.client().await.delete_message_batch().queue_url(url);
             check(tokio::spawn(request.set_entries(Some(entries)).send()).await??.failed())
         })
     }
@@ -82,12 +86,20 @@ fn check(failed: &[BatchResultErrorEntry]) -> Result<(), Error> {
 mod tests {
     use super::queue_url;
 
-    #[test]
-    fn the_url_of_a_queue_follows_from_its_arn() {
-        let url = "https://sqs.eu-central-1.amazonaws.com/123456789012/orders.fifo";
-        assert_eq!(queue_url("arn:aws:sqs:eu-central-1:123456789012:orders.fifo").as_deref(), Ok(url));
+    #[tokio::test]
+    async fn the_url_of_a_queue_follows_from_its_arn() {
+        for (partition, region, domain) in [
+            ("aws", "eu-central-1", "amazonaws.com"),
+            ("aws", "us-east-1", "amazonaws.com"),
+            ("aws-us-gov", "us-gov-west-1", "amazonaws.com"),
+            ("aws-cn", "cn-north-1", "amazonaws.com.cn"),
+            ("aws-eusc", "eusc-de-east-1", "amazonaws.eu"),
+        ] {
+            let url = queue_url(&format!("arn:{partition}:sqs:{region}:123456789012:orders.fifo")).await.unwrap();
+            assert_eq!(url, format!("https://sqs.{region}.{domain}/123456789012/orders.fifo"));
+        }
         for invalid in ["", "orders", "eu-central-1:123456789012:orders"] {
-            assert!(queue_url(invalid).is_err(), "{invalid}");
+            assert!(queue_url(invalid).await.is_err(), "{invalid}");
         }
     }
 }
