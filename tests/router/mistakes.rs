@@ -92,6 +92,19 @@ fn the_history_of_a_system_has_the_cause_of_status_500() {
 }
 
 #[test]
+fn only_a_request_that_can_commit_with_its_key_is_told_to_send_that_key_again() {
+    let optional = async |commit: Commit| commit.key_optional().run(async |_| Ok(validated()?)).await;
+    let detail = |request| {
+        let routes = Router::new().route("/orders", post(optional).get(async || ApiError::from(Zero)));
+        then_problem(with_routes(routes).when_requested(request), 500, "failed").body()["detail"].clone()
+    };
+    assert_eq!(detail(order("k")), "the request failed; send it again with the same Idempotency-Key");
+    for request in [without_key(), HttpRequest::get("/orders"), HttpRequest::get("/orders").key("k")] {
+        assert_eq!(detail(request), "the request failed");
+    }
+}
+
+#[test]
 fn the_client_sees_an_own_error_only_as_its_own_response() {
     let api = with_routes(Router::new().fallback(with_question_mark)).when_requested(order("k"));
     then_problem(api, 500, "failed").then_returned(|response| {

@@ -80,7 +80,18 @@ pub(super) type ProblemParts = (u16, Vec<(&'static str, &'static str)>, String);
 #[derive(Clone)]
 pub(super) struct FailureCause(pub(super) String);
 
-const REPEAT: &str = "the request failed; send it again with the same Idempotency-Key";
+tokio::task_local! {
+    /// Whether the router's current request can commit with an `Idempotency-Key`.
+    pub(super) static USES_KEY: bool;
+}
+
+/// Returns what a client is told about a failure that is not its own.
+fn failure_text() -> &'static str {
+    match USES_KEY.try_get() {
+        Ok(false) => "the request failed",
+        Ok(true) | Err(_) => "the request failed; send it again with the same Idempotency-Key",
+    }
+}
 
 impl ApiError {
     /// Refuses a request with a status from 400 to 599, and with a text for the client. Any other status becomes 500.
@@ -181,10 +192,10 @@ impl ApiError {
                  change too many items",
             ),
             CommitError::Invalid(_) | CommitError::Rejected(_) | CommitError::AlreadyCommitted { .. } => {
-                failed(500, Kind::Failed, REPEAT)
+                failed(500, Kind::Failed, failure_text())
             }
             CommitError::Unavailable(_) | CommitError::OutcomeUnknown { .. } | CommitError::Busy { .. } => {
-                failed(503, Kind::Unavailable, REPEAT)
+                failed(503, Kind::Unavailable, failure_text())
             }
         }
     }
@@ -204,7 +215,7 @@ impl<E: Into<Error>> From<E> for ApiError {
             let detail = "a value of the request is invalid, such as an id that is empty or too long";
             Self::of(400, Kind::InvalidValue, detail).because(&*error)
         } else {
-            Self::of(500, Kind::Failed, REPEAT).because(&*error).with_remedy_for::<E>()
+            Self::of(500, Kind::Failed, failure_text()).because(&*error).with_remedy_for::<E>()
         }
     }
 }

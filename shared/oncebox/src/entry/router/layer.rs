@@ -17,7 +17,7 @@ use lambda_http::request::RequestContext;
 use super::stored;
 use crate::dynamodb::guard::{Run, read_log};
 use crate::entry::caller::Peer;
-use crate::entry::problem::{ApiError, Kind};
+use crate::entry::problem::{ApiError, Kind, USES_KEY};
 use crate::entry::request::{KEY_HEADER, missing_key, parse_key};
 use crate::entry::sameness::Content;
 use crate::entry::target::RequestTarget;
@@ -145,7 +145,9 @@ impl Exchange {
 }
 
 async fn handle(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
-    api.outbox.database.reporting(read_log::begin(respond(Arc::clone(&api), request, next))).await
+    let uses_key = !request.method().is_safe() && request.headers().contains_key(KEY_HEADER);
+    let response = USES_KEY.scope(uses_key, respond(Arc::clone(&api), request, next));
+    api.outbox.database.reporting(read_log::begin(response)).await
 }
 
 async fn respond(api: Arc<Api>, request: Request, next: Next) -> Response {
