@@ -15,6 +15,7 @@ mod emitted_events;
 mod entry;
 mod entry_api;
 mod event_age;
+mod expired_signatures;
 mod failing_dynamodb;
 mod fifo_groups;
 mod fixture;

@@ -29,13 +29,14 @@ const FIRST_NEW_ID: Id = 0x1000;
 pub(crate) enum Fault {
     /// The process stops before the request. After the last request, it stops before it responds.
     Crash,
-    /// The request is refused, and so are its retries.
+    /// The request is refused, and so are its retries. A write is first refused because its signature has expired.
     Refused,
     /// The request is lost or arrives late, and its retries are refused.
     RequestLost,
     /// The request is carried out, its response is lost, and its retries are refused.
     ResponseLost,
-    /// The response to a write of the user's table or of a timer is lost, and the retry arrives.
+    /// The response to a write of the user's table or of a timer is lost. The signature of the first retry has expired, and
+    /// the second retry arrives.
     ResponseLostOnce,
     /// The provider rejects the request as invalid.
     Rejected,
@@ -157,6 +158,8 @@ pub(crate) struct Log {
     pub(crate) lost_writes: Vec<(usize, Vec<TransactWriteItem>)>,
     /// The write whose retries are refused.
     blocked: Option<Vec<TransactWriteItem>>,
+    /// The write whose next retry has an expired signature.
+    expiring: Option<Vec<TransactWriteItem>>,
     has_crashed: bool,
 }
 
@@ -279,6 +282,13 @@ impl Network {
         if self.log().blocked.as_ref() == Some(&actions) {
             return Err(refused());
         }
+        let expired = || WriteError::Unavailable {
+            code: "InvalidSignatureException".to_owned(),
+            source: "Signature expired".into(),
+        };
+        if self.log().expiring.take_if(|expiring| *expiring == actions).is_some() {
+            return Err(expired());
+        }
         let tables = TABLES.map(|name| actions.iter().any(|action| written_table(action) == Some(name)));
         let fault = self.begin(Request::Write { tables, is_applied: false }).await;
         if matches!(fault, None | Some(Fault::ResponseLost | Fault::ResponseLostOnce)) {
@@ -296,11 +306,13 @@ impl Network {
             let number = log.requests.len() - 1;
             log.lost_writes.push((number, actions.clone()));
         }
-        if fault != Some(Fault::ResponseLostOnce) {
+        if fault == Some(Fault::ResponseLostOnce) {
+            log.expiring = Some(actions);
+        } else {
             log.blocked = Some(actions);
         }
         Err(match fault {
-            Some(Fault::Refused) => refused(),
+            Some(Fault::Refused) => expired(),
             _ => WriteError::OutcomeUnknown { code: "timeout".to_owned(), source: "no response".into() },
         })
     }

@@ -36,6 +36,9 @@ impl RequestError for WriteError {
             Failure::Throttles => {
                 Self::Unavailable { code: "ThrottlingException".to_owned(), source: "throttled".into() }
             }
+            Failure::ExpiresSignatures => {
+                Self::Unavailable { code: "InvalidSignatureException".to_owned(), source: "Signature expired".into() }
+            }
             _ => Self::OutcomeUnknown { code: "timeout".to_owned(), source: "no answer".into() },
         }
     }
@@ -91,7 +94,7 @@ impl Network {
         let task = tokio::spawn(async move {
             about(millis / 2).await;
             match failure {
-                Some(failure @ (Failure::Refuses | Failure::Throttles)) => {
+                Some(failure @ (Failure::Refuses | Failure::Throttles | Failure::ExpiresSignatures)) => {
                     about(millis.div_ceil(2)).await;
                     return Err(E::new(failure));
                 }

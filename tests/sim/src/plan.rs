@@ -99,6 +99,8 @@ pub enum Failure {
     Refuses,
     /// It is not carried out, because the service has too much to do.
     Throttles,
+    /// DynamoDB does not carry it out, because its signature has expired.
+    ExpiresSignatures,
     /// It is not carried out, and there is no answer.
     Hangs,
     /// It takes seconds.

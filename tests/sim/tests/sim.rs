@@ -46,6 +46,16 @@ fn every_event_has_its_effect_once_although_single_calls_fail() {
 }
 
 #[test]
+fn every_event_has_its_effect_once_although_signatures_expire_and_answers_are_lost() {
+    for mut plan in plans().take(3) {
+        let fault = |failure| Fault { target: Target::DynamoDb, failure, from: 0, until: plan.seconds, share: 0.15 };
+        plan.faults = vec![fault(Failure::ExpiresSignatures), fault(Failure::LosesAnswers)];
+        let report = run(&plan, None);
+        assert!(report.deliveries > 200 && report.findings.is_empty(), "{}", explain(&plan, None).join("\n"));
+    }
+}
+
+#[test]
 fn a_restore_that_ends_with_status_0_has_named_every_difference() {
     for plan in plans() {
         assert_eq!(oncebox_sim::restore_desk(&plan), [], "{plan:?}");

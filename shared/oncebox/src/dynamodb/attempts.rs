@@ -89,6 +89,8 @@ pub(super) struct Attempts<'a> {
     unknown: Option<WriteError>,
     /// Whether an attempt has ended without a result.
     has_lost_response: bool,
+    /// The number of the attempt that was repeated because its signature had expired.
+    expired_attempt: Option<u32>,
 }
 
 impl<'a> Attempts<'a> {
@@ -104,6 +106,7 @@ impl<'a> Attempts<'a> {
             last_duration: Duration::ZERO,
             unknown: None,
             has_lost_response: false,
+            expired_attempt: None,
         }
     }
 
@@ -137,6 +140,11 @@ impl<'a> Attempts<'a> {
         self.unknown.is_none() && self.open.is_empty() && !self.has_lost_response
     }
 
+    /// Returns whether the next attempt can have other actions, with a new token. The repeat of an expired attempt keeps both.
+    pub(super) fn can_change(&self) -> bool {
+        self.wrote_nothing() && self.expired_attempt != Some(self.sent)
+    }
+
     async fn next_response(&mut self) -> Result<(), WriteError> {
         let (position, response) = poll_fn(|context| {
             let requests = self.open.iter_mut().enumerate();
@@ -165,6 +173,15 @@ impl<'a> Attempts<'a> {
     pub(super) async fn back_off(&mut self, error: WriteError, limit: Limit) -> Result<(), FailedWrite> {
         if error.is_definite() {
             return Err(FailedWrite { error, may_be_ours: self.has_lost_response || !self.open.is_empty() });
+        }
+        // After a thaw, a request can be signed with an old time, and one more attempt gets a new signature. The jump of the
+        // clock can have passed the deadline too. That matters only after a doubt, because DynamoDB forgets tokens.
+        if error.has_expired_signature()
+            && self.expired_attempt.is_none()
+            && (self.wrote_nothing() || !self.deadline.remaining(self.clock.now()).is_zero())
+        {
+            self.expired_attempt = Some(self.sent);
+            return Ok(());
         }
         let is_lasting = error.is_lasting();
         let is_in_progress = matches!(&error, WriteError::OutcomeUnknown { code, .. } if code == IN_PROGRESS);

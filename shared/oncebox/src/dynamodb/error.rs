@@ -235,10 +235,18 @@ impl WriteError {
 
     /// Returns whether DynamoDB has rejected a request because the table has other key attributes.
     pub(crate) fn is_wrong_key(&self) -> bool {
-        let mut messages = std::iter::successors(self.source(), |&error| error.source()).map(ToString::to_string);
         matches!(self, Self::Rejected { .. })
-            && messages
-                .any(|message| message.contains("Missing the key") || message.contains("does not match the schema"))
+            && (self.mentions("Missing the key") || self.mentions("does not match the schema"))
+    }
+
+    /// Returns whether DynamoDB has refused a request because of its age. A wrong secret has the same code.
+    pub(super) fn has_expired_signature(&self) -> bool {
+        matches!(self, Self::Unavailable { code, .. } if code == "InvalidSignatureException")
+            && self.mentions("Signature expired")
+    }
+
+    fn mentions(&self, words: &str) -> bool {
+        std::iter::successors(self.source(), |&error| error.source()).any(|source| source.to_string().contains(words))
     }
 
     /// Returns whether a retry within seconds cannot help.

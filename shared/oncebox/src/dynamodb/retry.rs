@@ -180,7 +180,7 @@ impl Database {
     ) -> Result<(), FailedWrite> {
         let mut token = String::new();
         let sent = self.retry(deadline, actions.len(), |attempts| {
-            if attempts.wrote_nothing() {
+            if attempts.can_change() {
                 set_time(actions, self.now());
                 token = self.new_id().to_string();
             }

@@ -64,7 +64,7 @@ impl Writer {
         let mut in_doubt = None;
         loop {
             // Build the actions, with a new token if no earlier attempt can have committed.
-            if attempts.wrote_nothing()
+            if attempts.can_change()
                 && let Some(next) = unused.next()
             {
                 if *is_delayed || !token.is_empty() {
