@@ -1,3 +1,23 @@
+//! Commits a producer's writes and their events in one DynamoDB transaction.
+//!
+//! A commit has three steps. `prepare` builds the actions, `send` retries them, and `explain_failure` tells the caller what
+//! is known about a transaction that DynamoDB has not confirmed.
+//!
+//! # Why a retry cannot commit twice
+//!
+//! An attempt is *in doubt* if its response is lost or late, because it can have committed or can still commit. The event's
+//! row cannot stop a second commit then, because the relay may have deleted it already. These rules do:
+//!
+//! 1. After an attempt in doubt, every retry has the same actions and the same token (`ClientRequestToken`). DynamoDB applies
+//!    a token once, and answers a repeat of a committed transaction with success.
+//! 2. DynamoDB remembers a token for 10 minutes, so the retries end after at most 9.
+//! 3. The actions change, and get a new token, only if no earlier attempt can have committed or can still commit.
+//! 4. If a doubt remains, the caller gets [`CommitError::OutcomeUnknown`]. It is never told that nothing was written, or that
+//!    it should build the transaction again.
+//!
+//! A client that repeats its request starts a new commit, with a new token. An [idempotent](Transaction::idempotent)
+//! transaction therefore also puts an inbox row, on the condition that there is none. That row stays, and cancels the repeat.
+
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +26,6 @@ use aws_sdk_dynamodb::types::TransactWriteItem;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
-use tokio::time::error::Elapsed;
 
 use super::missing::Missing;
 use super::{Countdowns, Destination, Routes, Row, Transaction};
@@ -18,7 +37,7 @@ use crate::dynamodb::{
 use crate::effect::Outgoing;
 use crate::event::Emit;
 use crate::inbox::spans::Spans;
-use crate::inbox::{InboxTable, RepeatedRequest};
+use crate::inbox::{IdempotentRequest, InboxTable, RepeatedRequest};
 use crate::telemetry::redacted_debug;
 use crate::time::Deadline;
 
@@ -72,6 +91,30 @@ pub(super) enum CommitOutcome {
     Repeated(RepeatedRequest),
     /// Nothing was written, because a guard is false.
     Outdated,
+}
+
+/// A transaction that is ready to be sent.
+struct PreparedCommit<'a> {
+    /// The outbox's database, or that of the inbox if the transaction has a request.
+    database: &'a Database,
+    /// The business writes, then the events, then the timers, and last the inbox row of the request.
+    actions: Vec<TransactWriteItem>,
+    business_writes: usize,
+    /// The guards of the business writes, and what is needed to build those writes again.
+    intents: Vec<Intent>,
+    /// The new rows of the outbox. A timer that is already due has one too.
+    rows: Vec<Row>,
+    event_ids: Vec<String>,
+    countdowns: Countdowns,
+    request: Option<IdempotentRequest>,
+}
+
+/// A transaction that DynamoDB has not confirmed.
+struct UnconfirmedCommit {
+    error: WriteError,
+    /// Whether an attempt can have committed, or can still commit.
+    is_in_doubt: bool,
+    has_false_guard: bool,
 }
 
 /// A commit that failed and wrote nothing, except possibly for [`OutcomeUnknown`](Self::OutcomeUnknown).
@@ -239,102 +282,127 @@ impl Outbox {
         transaction: Transaction,
         seen: &Seen,
     ) -> Result<CommitOutcome, CommitError> {
+        let mut commit = self.prepare(transaction, seen).map_err(CommitError::Invalid)?;
+        let deadline = Deadline::after(self.database.now(), self.commit_timeout);
+        if commit.contradicts_a_read(seen) {
+            return Ok(CommitOutcome::Outdated);
+        }
+
+        if let Err(unconfirmed) = self.send(&mut commit, deadline).await {
+            return self.explain_failure(commit, unconfirmed, deadline);
+        }
+
+        // The transaction is committed, so nothing below may fail the caller.
+        let PreparedCommit { rows, event_ids, countdowns, .. } = commit;
+        self.publish(rows, Deadline::after(self.database.now(), DIRECT_TIME)).await;
+        let end = Deadline::after(self.database.now(), self.commit_timeout);
+        countdowns.postpone_if_late(&self.database, end).await;
+        Ok(CommitOutcome::Committed(Committed { event_ids }))
+    }
+
+    /// Builds the actions of a transaction, or returns why it is invalid. Events get their ids here, so every attempt has the
+    /// same ones.
+    fn prepare(&self, transaction: Transaction, seen: &Seen) -> Result<PreparedCommit<'_>, String> {
         let Transaction { actions, outgoing: Outgoing { events, timers }, request } = transaction;
-        let (mut actions, mut intents) = actions.build(seen).map_err(CommitError::Invalid)?;
+
+        // The business writes come first, so that their positions in DynamoDB's response are the caller's.
+        let (mut actions, mut intents) = actions.build(seen)?;
         let business_writes = actions.len();
+
         let mut rows = Vec::with_capacity(events.len());
         for event in events {
-            let (row, put) = self.add_event(event).map_err(CommitError::Invalid)?;
+            let (row, put) = self.add_event(event)?;
             rows.push(row);
             actions.push(put);
         }
         let event_ids = rows.iter().map(|row| row.event_id.clone()).collect();
+
         let mut countdowns = Countdowns::default();
         for change in timers {
-            rows.extend(self.change_timer(change, &mut actions, &mut countdowns).map_err(CommitError::Invalid)?);
+            rows.extend(self.change_timer(change, &mut actions, &mut countdowns)?);
         }
+
         let mut database = &self.database;
-        // Last, so that the positions of the business writes stay the caller's.
         if let Some(request) = &request {
-            let (inbox, with_inbox) =
-                self.inbox.as_ref().ok_or_else(|| CommitError::Invalid(Missing::Inbox.ending().to_owned()))?;
+            let (inbox, with_inbox) = self.inbox.as_ref().ok_or(Missing::Inbox.ending())?;
             database = with_inbox;
-            actions.push(
-                self.restore_spans.marked(request.put(inbox, self.database.now()).map_err(CommitError::Invalid)?),
-            );
+            actions.push(self.restore_spans.marked(request.put(inbox, self.database.now())?));
         }
+
         if actions.is_empty() {
-            return Err(CommitError::Invalid("the transaction is empty".to_owned()));
+            return Err("the transaction is empty".to_owned());
         }
-        check_size(&actions).map_err(CommitError::Invalid)?;
-        let deadline = Deadline::after(self.database.now(), self.commit_timeout);
+        check_size(&actions)?;
+        // Guards come last, because they get only the space that is left.
         Intent::add_guards(&mut intents, &mut actions, 0);
-        let mut guarded =
-            intents.iter().zip(&actions).filter_map(|(intent, action)| intent.guard.as_ref().zip(Address::of(action)));
-        if guarded.any(|(guard, item)| seen.read_against(item, guard).is_some()) {
-            return Ok(CommitOutcome::Outdated);
-        }
-        let mut review = Review::Final;
+        Ok(PreparedCommit { database, actions, business_writes, intents, rows, event_ids, countdowns, request })
+    }
+
+    /// Sends a transaction until DynamoDB confirms or refuses it, or until the time is over.
+    async fn send(&self, commit: &mut PreparedCommit<'_>, deadline: Deadline) -> Result<(), UnconfirmedCommit> {
         let send = async {
-            loop {
-                let mut sent = if countdowns.is_empty() {
-                    database.transact_noting_doubt(&actions, deadline).await
+            while let Err(FailedWrite { mut error, may_be_ours: is_in_doubt }) = commit.send_actions(deadline).await {
+                // A review can correct an action for the item that DynamoDB has returned. The corrected actions would get a
+                // new token, so they and an attempt in doubt could both commit.
+                let review = if is_in_doubt {
+                    Review::Final
                 } else {
-                    let set_time = |actions: &mut [TransactWriteItem], now| countdowns.restart(actions, now);
-                    database.transact_with_time(&mut actions, deadline, set_time).await
-                };
-                // After a doubt, other actions would get another token, and both could commit.
-                review = match &mut sent {
-                    Err(FailedWrite { error, may_be_ours: false }) => {
-                        Intent::review_all(&mut intents, &mut actions, error)
-                    }
-                    _ => Review::Final,
+                    Intent::review_all(&mut commit.intents, &mut commit.actions, &mut error)
                 };
                 if review != Review::Resend {
-                    return sent;
+                    return Err(UnconfirmedCommit { error, is_in_doubt, has_false_guard: review == Review::Outdated });
                 }
             }
+            Ok(())
         };
-        let sent = tokio::time::timeout(self.commit_timeout, send).await;
-        let is_in_doubt = matches!(sent, Ok(Err(FailedWrite { may_be_ours: true, .. })));
-        let no_response =
-            |elapsed: Elapsed| Err(WriteError::OutcomeUnknown { code: "timeout".to_owned(), source: elapsed.into() });
-        match sent.map_or_else(no_response, |sent| sent.map_err(|failed| failed.error)) {
-            Ok(()) => {
-                self.publish(rows, Deadline::after(self.database.now(), DIRECT_TIME)).await;
-                let end = Deadline::after(self.database.now(), self.commit_timeout);
-                countdowns.postpone_if_late(&self.database, end).await;
-                Ok(CommitOutcome::Committed(Committed { event_ids }))
+        // The timeout can interrupt an attempt, which DynamoDB may still apply.
+        tokio::time::timeout(self.commit_timeout, send).await.unwrap_or_else(|elapsed| {
+            let error = WriteError::OutcomeUnknown { code: "timeout".to_owned(), source: elapsed.into() };
+            Err(UnconfirmedCommit { error, is_in_doubt: true, has_false_guard: false })
+        })
+    }
+
+    /// Returns what the caller may conclude from a transaction that DynamoDB has not confirmed.
+    fn explain_failure(
+        &self,
+        PreparedCommit { business_writes, event_ids, request, .. }: PreparedCommit<'_>,
+        UnconfirmedCommit { error, is_in_doubt, has_false_guard }: UnconfirmedCommit,
+        deadline: Deadline,
+    ) -> Result<CommitOutcome, CommitError> {
+        let reasons = match error {
+            WriteError::Cancelled(reasons) => reasons,
+            WriteError::Rejected { .. } => return Err(CommitError::Rejected(error)),
+            WriteError::Unavailable { .. } => return Err(self.unavailable(error, deadline)),
+            WriteError::OutcomeUnknown { .. } => return Err(CommitError::OutcomeUnknown { event_ids, source: error }),
+        };
+
+        // The inbox already has a row for the request. That row stays, so it also cancels an attempt that arrives late.
+        if let Some(repeated) = request.as_ref().and_then(|request| self.recognise(request, reasons.last()?)) {
+            return Ok(CommitOutcome::Repeated(repeated));
+        }
+
+        // Any other condition can be true again when a late attempt arrives, and DynamoDB does not remember the token of a
+        // cancelled transaction. So this cancellation does not end a doubt.
+        if is_in_doubt {
+            let source = WriteError::Cancelled(reasons).into();
+            let source = WriteError::OutcomeUnknown { code: "timeout".to_owned(), source };
+            return Err(CommitError::OutcomeUnknown { event_ids, source });
+        }
+
+        // From here on, it is certain that nothing was written.
+        if has_false_guard {
+            return Ok(CommitOutcome::Outdated);
+        }
+        // A conflict or throttling hides whether the conditions were true.
+        if reasons.is_empty() || reasons.iter().any(|reason| reason.code.is_temporary()) {
+            return Err(self.unavailable(WriteError::Cancelled(reasons), deadline));
+        }
+        match reasons.iter().position(|reason| reason.code == CancelCode::ConditionalCheckFailed) {
+            Some(index) if index < business_writes => {
+                let item = reasons.into_iter().nth(index).and_then(|reason| reason.item);
+                Err(CommitError::ConditionFailed { index, item })
             }
-            Err(WriteError::Cancelled(reasons)) => {
-                let last = reasons.last();
-                if let Some(repeated) = request.as_ref().and_then(|request| self.recognise(request, last?)) {
-                    return Ok(CommitOutcome::Repeated(repeated));
-                }
-                // Unlike the row of a request, which stays, a condition can be true again when a slow attempt arrives.
-                if is_in_doubt {
-                    let source = WriteError::Cancelled(reasons).into();
-                    let source = WriteError::OutcomeUnknown { code: "timeout".to_owned(), source };
-                    return Err(CommitError::OutcomeUnknown { event_ids, source });
-                }
-                if review == Review::Outdated {
-                    return Ok(CommitOutcome::Outdated);
-                }
-                let failed = |code: &CancelCode| *code == CancelCode::ConditionalCheckFailed;
-                let index = reasons.iter().position(|reason| failed(&reason.code));
-                let temporary = reasons.is_empty() || reasons.iter().any(|reason| reason.code.is_temporary());
-                Err(match index {
-                    _ if temporary => self.unavailable(WriteError::Cancelled(reasons), deadline),
-                    Some(index) if index < business_writes => {
-                        let item = reasons.into_iter().nth(index).and_then(|reason| reason.item);
-                        CommitError::ConditionFailed { index, item }
-                    }
-                    _ => CommitError::Rejected(WriteError::Cancelled(reasons)),
-                })
-            }
-            Err(error @ WriteError::Rejected { .. }) => Err(CommitError::Rejected(error)),
-            Err(error @ WriteError::Unavailable { .. }) => Err(self.unavailable(error, deadline)),
-            Err(source @ WriteError::OutcomeUnknown { .. }) => Err(CommitError::OutcomeUnknown { event_ids, source }),
+            _ => Err(CommitError::Rejected(WriteError::Cancelled(reasons))),
         }
     }
 
@@ -380,6 +448,27 @@ impl Outbox {
         if !rows.is_empty() {
             publisher.publish(self, &rows, deadline.min(Deadline::after(now, DIRECT_TIME))).await;
         }
+    }
+}
+
+impl PreparedCommit<'_> {
+    /// Returns whether another read of the caller has already shown that a guard is false.
+    fn contradicts_a_read(&self, seen: &Seen) -> bool {
+        let writes = self.intents.iter().zip(&self.actions);
+        let mut guarded = writes.filter_map(|(intent, action)| intent.guard.as_ref().zip(Address::of(action)));
+        guarded.any(|(guard, item)| seen.read_against(item, guard).is_some())
+    }
+
+    /// Sends the actions with a new token, and retries them with that token after conflicts, throttling and lost responses.
+    ///
+    /// A timer counts from its commit. While DynamoDB has refused every attempt, a transaction with timers therefore gets new
+    /// due times for the next one, and with them a new token.
+    async fn send_actions(&mut self, deadline: Deadline) -> Result<(), FailedWrite> {
+        if self.countdowns.is_empty() {
+            return self.database.transact_noting_doubt(&self.actions, deadline).await;
+        }
+        let set_time = |actions: &mut [TransactWriteItem], now| self.countdowns.restart(actions, now);
+        self.database.transact_with_time(&mut self.actions, deadline, set_time).await
     }
 }
 
