@@ -58,6 +58,32 @@ struct RowSequence<'a> {
     retry_at: Instant,
 }
 
+impl RowSequence<'_> {
+    /// Notes and counts the result of the first row, and returns that row's new state.
+    fn record(&mut self, result: &Result<(), PublishError>, retry_at: Instant, counts: &mut Counts) -> RowState {
+        match result {
+            Ok(()) => {
+                counts.accepted += 1;
+                self.rows.pop_front();
+                self.attempts = 0;
+                RowState::Accepted
+            }
+            Err(PublishError::Rejected(reason)) => {
+                counts.rejected += 1;
+                // The later rows wait until the rejected row is in quarantine.
+                self.rows.clear();
+                RowState::Rejected(reason.clone())
+            }
+            Err(PublishError::Retryable(reason)) => {
+                counts.failed += 1;
+                self.attempts += 1;
+                self.retry_at = retry_at;
+                RowState::Failed(reason.clone())
+            }
+        }
+    }
+}
+
 /// The sending of some rows to one destination.
 struct Sending<'a> {
     sender: &'a Sender,
@@ -122,68 +148,56 @@ impl Sending<'_> {
     /// Sends the first row of each group, then the next one of those that were accepted, and so on. If the destination
     /// was down, it gets a single row first, and the others only if it does not fail.
     async fn publish(&self, mut groups: Vec<RowSequence<'_>>) -> (Vec<(usize, RowState)>, Counts) {
-        let database = &self.sender.database;
         let max_attempts = if self.destination.is_fifo() { self.sender.fifo_attempts } else { MAX_ATTEMPTS };
         let mut states = Vec::new();
         let mut counts = Counts::default();
         let mut is_probe = self.approach.starts_with_probe;
-        while let Some(next) = groups.iter().map(|group| group.retry_at).min() {
-            if next.saturating_duration_since(Instant::now()) >= self.deadline.remaining(database.now()) {
-                break;
-            }
-            // Even a timer that is due takes up to a millisecond.
-            if next > Instant::now() {
-                tokio::time::sleep_until(next).await;
-            }
-            let now = Instant::now();
-            let (mut ready, mut waiting): (Vec<_>, Vec<_>) =
-                groups.into_iter().partition(|group| group.retry_at <= now);
-            if is_probe && ready.len() > 1 {
-                // A random row, because one that always fails must not keep the others waiting.
-                let probe = fastrand::usize(..ready.len());
-                ready.swap(0, probe);
-                waiting.extend(ready.split_off(1));
-            }
-            let first_rows = ready.iter().filter_map(|group| group.rows.front().copied()).collect();
-            let attempts = ready.iter().map(|group| group.attempts).max().unwrap_or_default();
+        while let Some(due) = self.take_due(&mut groups, is_probe).await {
+            let first_rows = due.iter().filter_map(|group| group.rows.front().copied()).collect();
             let results = self.send(first_rows, is_probe, &mut counts).await;
-            // The same time for all, so that they share requests again.
-            let retry_at = Instant::now() + database.backoff.delay(attempts + 1);
-            for mut group in ready {
+
+            // The rows that failed are retried at the same time, so that they share requests again.
+            let attempts = due.iter().map(|group| group.attempts).max().unwrap_or_default();
+            let retry_at = Instant::now() + self.sender.database.backoff.delay(attempts + 1);
+            for mut group in due {
                 let Some(&(index, _)) = group.rows.front() else { continue };
+                // A row has no result if it was not sent. Its group ends here, and stays in the outbox.
                 let Some(result) = results.get(&index) else { continue };
-                let state = match result {
-                    Ok(()) => {
-                        counts.accepted += 1;
-                        group.rows.pop_front();
-                        group.attempts = 0;
-                        RowState::Accepted
-                    }
-                    Err(PublishError::Rejected(reason)) => {
-                        counts.rejected += 1;
-                        // The rest of the group waits until the rejected row is in quarantine.
-                        group.rows.clear();
-                        RowState::Rejected(reason.clone())
-                    }
-                    Err(PublishError::Retryable(reason)) => {
-                        counts.failed += 1;
-                        group.attempts += 1;
-                        group.retry_at = retry_at;
-                        RowState::Failed(reason.clone())
-                    }
-                };
-                states.push((index, state));
+                states.push((index, group.record(result, retry_at, &mut counts)));
                 if group.attempts < max_attempts && !group.rows.is_empty() {
-                    waiting.push(group);
+                    groups.push(group);
                 }
             }
+
             if counts.is_unresponsive || (is_probe && counts.failed > 0) {
                 break;
             }
             is_probe = false;
-            groups = waiting;
         }
         (states, counts)
+    }
+
+    /// Waits until a group is due, and takes all that are due, or one for a probe. Returns `None` if none is due before the
+    /// deadline.
+    async fn take_due<'r>(&self, groups: &mut Vec<RowSequence<'r>>, is_probe: bool) -> Option<Vec<RowSequence<'r>>> {
+        let next = groups.iter().map(|group| group.retry_at).min()?;
+        if next.saturating_duration_since(Instant::now()) >= self.deadline.remaining(self.sender.database.now()) {
+            return None;
+        }
+        // Even a timer that is due takes up to a millisecond.
+        if next > Instant::now() {
+            tokio::time::sleep_until(next).await;
+        }
+
+        let now = Instant::now();
+        let mut due: Vec<_> = groups.extract_if(.., |group| group.retry_at <= now).collect();
+        if is_probe && due.len() > 1 {
+            // A random row, because one that always fails must not keep the others waiting.
+            let probe = fastrand::usize(..due.len());
+            due.swap(0, probe);
+            groups.extend(due.split_off(1));
+        }
+        Some(due)
     }
 
     /// Sends rows in as few requests as possible, and returns the results by index.
