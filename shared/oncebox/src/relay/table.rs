@@ -48,6 +48,30 @@ pub(super) struct Finished {
     pub(super) unfinished: Vec<(usize, String)>,
 }
 
+/// How the move of a row to quarantine ended.
+enum Move {
+    Done,
+    /// DynamoDB may have moved the row. The text says why that is unknown.
+    Unknown(String),
+    /// The row is still in the outbox, for this reason.
+    Failed(String),
+}
+
+impl Finished {
+    fn count_move(&mut self, index: usize, result: Move) {
+        match result {
+            Move::Done => self.quarantined += 1,
+            Move::Unknown(doubt) => {
+                // If the row was moved, no later attempt counts it, and the alarm would stay silent. If it was not, it must be
+                // retried.
+                self.quarantined += 1;
+                self.unfinished.push((index, format!("perhaps not quarantined: {doubt}")));
+            }
+            Move::Failed(reason) => self.unfinished.push((index, format!("not quarantined: {reason}"))),
+        }
+    }
+}
+
 impl OutboxTable {
     pub(super) fn new(database: Database, name: Arc<str>, owner: &str) -> Self {
         Self { database, name, owner: owner.into(), quarantine: None, keep_days: 0 }
@@ -65,8 +89,9 @@ impl OutboxTable {
         stores_accepted: impl Fn(&Publication<'_>) -> bool,
     ) -> Finished {
         let mut finished = Finished::default();
-        let (mut deletes, mut updates, mut moves) = (Vec::new(), Vec::new(), Vec::new());
-        let mut copies = Vec::new();
+        let (mut deletes, mut updates, mut copies, mut rejected) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+
+        // Decide what becomes of each row.
         for (index, publication) in publications.iter().enumerate() {
             match publication.outcome() {
                 Outcome::Published => {
@@ -77,17 +102,13 @@ impl OutboxTable {
                     } else if publication.row.is_deleted_by_producer() {
                         copies.push(publication.row);
                     } else {
-                        // A replay needs the order too.
-                        let needs_position = publication.row.sequence.is_none() && publication.has_fifo();
-                        let position = needs_position.then(|| publication.new_stream_position()).flatten();
-                        let is_repeatable = position.is_none() && !publication.row.is_direct;
-                        let retries = if is_repeatable { Retries::Few } else { Retries::UntilDeadline };
-                        updates.push((self.mark_published(publication.row, position), retries));
+                        updates.push(self.keep_in_place(publication));
                     }
                 }
-                Outcome::Rejected(reason) => moves.push((index, publication, reason)),
+                Outcome::Rejected(reason) => rejected.push((index, publication, reason)),
                 Outcome::Unfinished(reason) => {
                     if stores_accepted(publication) {
+                        // If published rows are kept, this update can be what lets the sweeper find the row.
                         let retries = if self.keep_days == 0 { Retries::Few } else { Retries::UntilDeadline };
                         updates.push((self.store_accepted(publication), retries));
                     }
@@ -95,27 +116,31 @@ impl OutboxTable {
                 }
             }
         }
-        // An outage of the quarantine table must not use up the time for other rows.
+
+        // Write all rows at the same time. An outage of the quarantine table must not use up the time for other rows.
         let quarantine_deadline = deadline.min(Deadline::after(self.database.now(), QUARANTINE_TIMEOUT));
-        let moves = moves.into_iter().map(|(index, publication, reason)| async move {
+        let moves = rejected.into_iter().map(|(index, publication, reason)| async move {
             (index, self.move_to_quarantine(publication, &reason, quarantine_deadline).await)
         });
         let moves = send_all(moves, CONCURRENT_REQUESTS);
         let changes = self.writer(deadline).apply(RowChanges { deletes, updates });
         let ((), (), moved) = future::join3(changes, self.replace_by_copies(copies, deadline), moves).await;
-        for (index, moved) in moved {
-            match moved {
-                Ok(None) => finished.quarantined += 1,
-                Ok(Some(doubt)) => {
-                    // If the row was moved, no later attempt counts it, and the alarm would stay silent. If it was not, it
-                    // must be retried.
-                    finished.quarantined += 1;
-                    finished.unfinished.push((index, format!("perhaps not quarantined: {doubt}")));
-                }
-                Err(reason) => finished.unfinished.push((index, format!("not quarantined: {reason}"))),
-            }
+
+        for (index, result) in moved {
+            finished.count_move(index, result);
         }
         finished
+    }
+
+    /// Returns the update that marks a row as published, and how long it is retried.
+    fn keep_in_place(&self, publication: &Publication<'_>) -> (Result<Update, BuildError>, Retries) {
+        // A replay to a FIFO destination needs the order too.
+        let needs_position = publication.row.sequence.is_none() && publication.has_fifo();
+        let position = needs_position.then(|| publication.new_stream_position()).flatten();
+        // The sweeper can repeat a failed update, unless only the stream has the position, or the producer can delete the row.
+        let is_repeatable = position.is_none() && !publication.row.is_direct;
+        let retries = if is_repeatable { Retries::Few } else { Retries::UntilDeadline };
+        (self.mark_published(publication.row, position), retries)
     }
 
     /// Keeps published rows under keys of their own, because the deletes of their producers can still arrive. An original is
@@ -211,20 +236,10 @@ impl OutboxTable {
             .build(&self.name, publication.row.key())
     }
 
-    /// Moves a row to quarantine in one transaction, so that the event is always in exactly one of the two tables. If it is
-    /// unknown whether DynamoDB did so, it returns why.
-    ///
-    /// # Errors
-    /// Returns why the row is still in the outbox.
-    async fn move_to_quarantine(
-        &self,
-        publication: &Publication<'_>,
-        error: &str,
-        deadline: Deadline,
-    ) -> Result<Option<String>, String> {
+    /// Moves a row to quarantine in one transaction, so that the event is always in exactly one of the two tables.
+    async fn move_to_quarantine(&self, publication: &Publication<'_>, error: &str, deadline: Deadline) -> Move {
         let row = publication.row;
         let detail = format!("{} bytes; {error}", row.body.len());
-        let quarantine = self.quarantine.as_ref().ok_or("there is no quarantine table")?;
         let event = Envelope::parse(&row.body).ok();
         let (_, aggregate_id) = row.aggregate.split_once('#').unwrap_or_default();
         let message = QuarantinedMessage {
@@ -237,14 +252,10 @@ impl OutboxTable {
             destinations: publication.not_accepted(),
             ..QuarantinedMessage::new(&*self.owner, Reason::Permanent, detail, row.body.as_str())
         };
-        let mut actions = quarantine.add_actions(&message).map_err(|error| error.to_string())?;
-        let delete = Delete::builder()
-            .table_name(&*self.name)
-            .set_key(Some(row.key()))
-            .condition_expression("attribute_exists(pk) AND attribute_not_exists(published_at)")
-            .build()
-            .map_err(|error| error.to_string())?;
-        actions.push(TransactWriteItem::builder().delete(delete).build());
+        let actions = match self.actions_of_move(row, &message) {
+            Ok(actions) => actions,
+            Err(reason) => return Move::Failed(reason),
+        };
         let remaining = deadline.remaining(self.database.now());
         let result = tokio::time::timeout(remaining, self.database.transact(&actions, deadline)).await;
         let (problem, is_unknown) = match result {
@@ -255,10 +266,12 @@ impl OutboxTable {
                     error = message.detail,
                     "the event was quarantined; later events of its aggregate are published before it"
                 );
-                return Ok(None);
+                return Move::Done;
             }
             // The row was published or quarantined in the meantime.
-            Ok(Err(error @ WriteError::Cancelled(_))) if error.condition_failed(actions.len() - 1) => return Ok(None),
+            Ok(Err(error @ WriteError::Cancelled(_))) if error.condition_failed(actions.len() - 1) => {
+                return Move::Done;
+            }
             Ok(Err(error)) => (redacted_message(&error), matches!(error, WriteError::OutcomeUnknown { .. })),
             Err(_elapsed) => ("DynamoDB did not respond in time".to_owned(), true),
         };
@@ -268,6 +281,20 @@ impl OutboxTable {
             "the event was not quarantined and stays in the outbox"
         };
         tracing::error!(event_id = row.event_id, error = problem, "{state}");
-        if is_unknown { Ok(Some(problem)) } else { Err(problem) }
+        if is_unknown { Move::Unknown(problem) } else { Move::Failed(problem) }
+    }
+
+    /// Returns the actions that add `message` to the quarantine, and last the delete of its row.
+    fn actions_of_move(&self, row: &Row, message: &QuarantinedMessage) -> Result<Vec<TransactWriteItem>, String> {
+        let quarantine = self.quarantine.as_ref().ok_or("there is no quarantine table")?;
+        let mut actions = quarantine.add_actions(message).map_err(|error| error.to_string())?;
+        let delete = Delete::builder()
+            .table_name(&*self.name)
+            .set_key(Some(row.key()))
+            .condition_expression("attribute_exists(pk) AND attribute_not_exists(published_at)")
+            .build()
+            .map_err(|error| error.to_string())?;
+        actions.push(TransactWriteItem::builder().delete(delete).build());
+        Ok(actions)
     }
 }
