@@ -4,7 +4,8 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
-use aws_sdk_dynamodb::types::{Put, Update};
+use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
+use jiff::Timestamp;
 
 use super::explain::Failure;
 use super::group::Group;
@@ -21,6 +22,30 @@ const ONE_ATTEMPT: Limit = Limit { certain: 1, ..FEW_ATTEMPTS };
 pub(crate) enum ConditionalWrite {
     Put(Put),
     Update(Update),
+}
+
+/// One version of a group's transaction. Versions differ in their times, and DynamoDB refuses a token whose actions have
+/// changed, so each version has a token of its own.
+struct Version<'a> {
+    token: &'a str,
+    /// The time of each member, if it replaces the time at which that member was ready.
+    times: Option<Vec<i64>>,
+    /// The time from which the members' timers count.
+    sent_at: Option<Timestamp>,
+}
+
+impl Version<'_> {
+    /// Builds the actions of this version, which are the same each time.
+    fn actions(&mut self, group: &Group, database: &Database) -> Result<Vec<TransactWriteItem>, Failure> {
+        let mut actions = group.actions().ok_or(Failure::TooLarge)?;
+        if let Some(times) = &self.times {
+            group.set_times(&mut actions, times);
+        }
+        for restart in group.members.iter().filter_map(|member| member.commit.restart_timers.as_ref()) {
+            restart(&mut actions, *self.sent_at.get_or_insert_with(|| database.now()));
+        }
+        Ok(actions)
+    }
 }
 
 /// Sends the writes of one invocation.
@@ -47,6 +72,12 @@ impl Writer {
         group.members.iter().map(|_| self.last_time.fetch_add(1, Ordering::Relaxed) + 1).collect()
     }
 
+    /// Begins a version of a transaction, and keeps its new token in `slot`.
+    fn new_version<'a>(&self, group: &Group, is_delayed: bool, slot: &'a OnceLock<String>) -> Version<'a> {
+        let times = is_delayed.then(|| self.next_times(group));
+        Version { token: slot.get_or_init(|| self.database.new_id().to_string()), times, sent_at: None }
+    }
+
     /// Sends the transaction of a group. While its outcome is unknown, every attempt has the same actions and the same token.
     ///
     /// A restore redoes events in the order of the times in their actions, so a transaction gets new times after a delay.
@@ -56,31 +87,16 @@ impl Writer {
         deadline: Deadline,
     ) -> Result<(), Failure> {
         let database = &self.database;
-        // Other actions need another token, which must outlive the attempts.
-        let tokens: [OnceLock<String>; FEW_REFUSALS as usize] = Default::default();
-        let (mut unused, mut token, mut times) = (tokens.iter(), "", None);
-        let (mut attempts, mut sent_at) = (database.attempts(deadline), None);
+        // An attempt borrows its token for as long as it stays open, so the token of each version has a slot out here.
+        let [first_slot, later_slots @ ..]: &[OnceLock<String>; FEW_REFUSALS as usize] = &Default::default();
+        let mut later_slots = later_slots.iter();
+        let mut version = self.new_version(group, *is_delayed, first_slot);
+        let mut attempts = database.attempts(deadline);
         // Only for the assertion: the first attempt whose outcome is unknown.
         let mut in_doubt = None;
         loop {
-            // Build the actions, with a new token if no earlier attempt can have committed.
-            if attempts.can_change()
-                && let Some(next) = unused.next()
-            {
-                if *is_delayed || !token.is_empty() {
-                    times = Some(self.next_times(group));
-                }
-                (token, sent_at) = (next.get_or_init(|| database.new_id().to_string()).as_str(), None);
-            }
-            let mut actions = group.actions().ok_or(Failure::TooLarge)?;
-            if let Some(times) = &times {
-                group.set_times(&mut actions, times);
-            }
-            for restart in group.members.iter().filter_map(|member| member.commit.restart_timers.as_ref()) {
-                restart(&mut actions, *sent_at.get_or_insert_with(|| database.now()));
-            }
-
             // Call TransactWriteItems.
+            let (token, actions) = (version.token, version.actions(group, database)?);
             let count = actions.len();
             let attempt = cfg!(debug_assertions).then(|| (token, actions.clone()));
             debug_assert!(
@@ -102,6 +118,13 @@ impl Writer {
             }
             let limit = if *is_overloaded { ONE_ATTEMPT } else { FEW_ATTEMPTS };
             attempts.back_off(error, limit).await.map_err(|failed| Failure::Failed(failed.error))?;
+
+            // The retry is delayed, and so gets new times. That is safe only if no earlier attempt can have committed.
+            if attempts.can_change()
+                && let Some(slot) = later_slots.next()
+            {
+                version = self.new_version(group, true, slot);
+            }
         }
     }
 
