@@ -22,7 +22,7 @@ class First(unittest.TestCase):
         self.assertRegex(run(tests), r"ok\. [1-9]\d* passed")
 
     def test_each_name_that_it_exported_exists_or_is_in_the_upgrade_guide(self):
-        guide = (ROOT / "docs" / "how-to" / "upgrade.md").read_text().partition("### Names that need a change")[2]
+        guide = (ROOT / "docs" / "appendix" / "old-upgrades.md").read_text().partition("### Names that need a change")[2]
         library, paths = sources(FIRST) / "shared" / "src", []
         for module in re.findall(r"^pub mod (?!testing)(\w+);", (library / "lib.rs").read_text(), re.MULTILINE) + ["effect/remote"]:
             [text] = [file.read_text() for file in (library / f"{module}.rs", library / module / "mod.rs") if file.exists()]

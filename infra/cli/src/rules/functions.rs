@@ -14,7 +14,7 @@ impl Doctor<'_> {
                     function.owner(),
                     "it has GUARDS=off",
                     "handlers that read and write the same item at the same time lose updates",
-                    "change the handlers as docs/how-to/upgrade.md describes, and remove the setting",
+                    "change the handlers as docs/appendix/old-upgrades.md describes, and remove the setting",
                 );
             }
             if facts.without_logs.contains(&function.name) {

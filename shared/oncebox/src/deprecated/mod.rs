@@ -2,9 +2,9 @@
 //!
 //! Each file has what the module of that name has lost, and that module re-exports it. Everything here forwards to
 //! today's code, inherits this module's deprecation, and is hidden from the documentation. Settings of removed
-//! mechanisms are accepted and have no effect. `docs/how-to/upgrade.md` lists them, and the names that cannot exist.
+//! mechanisms are accepted and have no effect. `docs/appendix/old-upgrades.md` lists them, and the names that cannot exist.
 
-#![deprecated(note = "a name of the first release; docs/how-to/upgrade.md has its replacement")]
+#![deprecated(note = "a name of the first release; docs/appendix/old-upgrades.md has its replacement")]
 #![allow(deprecated, missing_docs, reason = "these names use each other, and only their replacements are documented")]
 
 /// Defines the module `names`, with the attributes of a table.

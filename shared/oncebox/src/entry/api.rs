@@ -93,7 +93,7 @@ impl Env {
     /// | 409 | A condition of the transaction is false, or the same request is in progress. |
     /// | 422 | The client has used the key for another request, or the request cannot be stored. |
     /// | 500, 503 | The handler or DynamoDB failed. The client sends the request again with the same key. |
-    #[deprecated(since = "0.1.2", note = "use env.router; docs/how-to/upgrade.md shows how")]
+    #[deprecated(since = "0.1.2", note = "use env.router; docs/appendix/old-upgrades.md shows how")]
     #[doc(hidden)]
     pub fn api<S, H, B, Fut, R>(&self, name: &str, state: S, handler: H) -> impl Function + use<S, H, B, Fut, R>
     where
