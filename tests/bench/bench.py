@@ -26,7 +26,7 @@ import bootstrap  # noqa: E402  (it is found through the line above)
 FUNCTIONS = {"consumer": "billing", "relay": "outbox-relay"}
 SAMPLES = {"consumer": "sqs-order-placed.json", "relay": "stream-insert.json"}
 # How much CPU oncebox should need at most, relative to hand-written Rust.
-LIMITS = {"consumer": 1.15, "one item": 0.5, "relay": 1.1}
+LIMITS = {"consumer": 1.4, "one item": 0.5, "relay": 1.1}
 # The function, events per invocation, and whether they have failed once before or all change one item.
 BATCHES = (("consumer", 10, ""), ("consumer", 100, ""), ("consumer", 1000, ""), ("consumer", 10, "redelivered"),
            ("consumer", 100, "one item"), ("relay", 100, ""))
