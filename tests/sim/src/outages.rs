@@ -42,7 +42,7 @@ fn outages() -> Vec<Outage> {
             Subscriber::calls_provider,
         ),
         outage(
-            "DynamoDB is unreachable for 3 hours, with a backlog of two minutes",
+            "DynamoDB is unreachable for 3 hours, while the orders of two minutes wait in the queues",
             Some((Target::DynamoDb, Failure::Refuses, 1.0)),
             3,
             |_| true,
@@ -129,7 +129,7 @@ fn row(outage: &Outage) -> (String, bool) {
     let mut row = format!("| {} | {parked} of {} | ", outage.name, report.delays.len() + parked);
     match delay {
         Some(seconds) => write!(row, "{seconds} s").unwrap(),
-        None => row.push_str("all are concerned"),
+        None => row.push_str("every effect needs DynamoDB"),
     }
     let minutes = report.recovery.div_ceil(60);
     writeln!(row, " | {} |", if is_stuck { "not within 30 min".to_owned() } else { format!("{minutes} min") }).unwrap();
