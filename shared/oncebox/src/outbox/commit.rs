@@ -5,8 +5,8 @@
 //!
 //! # Why a retry cannot commit twice
 //!
-//! An attempt is *in doubt* if its response is lost or late, because it can have committed or can still commit. The event's
-//! row cannot stop a second commit then, because the relay may have deleted it already. These rules do:
+//! An attempt is *in doubt* if its response is lost or late, because it can have committed or can still commit. A condition
+//! on the event's outbox row would not stop a second commit, because the relay may have deleted that row already. These rules do:
 //!
 //! 1. After an attempt in doubt, every retry has the same actions and the same token (`ClientRequestToken`). DynamoDB applies
 //!    a token once, and answers a repeat of a committed transaction with success.
@@ -16,7 +16,8 @@
 //!    it should build the transaction again.
 //!
 //! A client that repeats its request starts a new commit, with a new token. An [idempotent](Transaction::idempotent)
-//! transaction therefore also puts an inbox row, on the condition that there is none. That row stays, and cancels the repeat.
+//! transaction therefore also puts an inbox row, on the condition that there is none. Until the key expires, after
+//! 30 days by default, that row cancels every repeat.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -369,6 +370,8 @@ impl Outbox {
         UnconfirmedCommit { error, is_in_doubt, has_false_guard }: UnconfirmedCommit,
         deadline: Deadline,
     ) -> Result<CommitOutcome, CommitError> {
+        // After a doubt, a later refusal does not replace the error `OutcomeUnknown`. Only a cancellation does.
+        debug_assert!(!is_in_doubt || matches!(error, WriteError::Cancelled(_) | WriteError::OutcomeUnknown { .. }));
         let reasons = match error {
             WriteError::Cancelled(reasons) => reasons,
             WriteError::Rejected { .. } => return Err(CommitError::Rejected(error)),
@@ -381,8 +384,8 @@ impl Outbox {
             return Ok(CommitOutcome::Repeated(repeated));
         }
 
-        // Any other condition can be true again when a late attempt arrives, and DynamoDB does not remember the token of a
-        // cancelled transaction. So this cancellation does not end a doubt.
+        // Another cancellation does not end a doubt. An earlier attempt can still be on its way, and it commits if the item
+        // has changed back by then, because DynamoDB does not remember the token of a cancelled transaction.
         if is_in_doubt {
             let source = WriteError::Cancelled(reasons).into();
             let source = WriteError::OutcomeUnknown { code: "timeout".to_owned(), source };
@@ -460,6 +463,7 @@ impl PreparedCommit<'_> {
     }
 
     /// Sends the actions with a new token, and retries them with that token after conflicts, throttling and lost responses.
+    /// The failure's `may_be_ours` says whether any of these attempts is still in doubt.
     ///
     /// A timer counts from its commit. While DynamoDB has refused every attempt, a transaction with timers therefore gets new
     /// due times for the next one, and with them a new token.
