@@ -8,7 +8,7 @@
 //!
 //! use oncebox::prelude::*;
 //!
-//! # #[derive(serde::Serialize, serde::Deserialize)] struct StockReserved { order_id: String, amount_cents: i64 }
+//! # #[derive(serde::Serialize, serde::Deserialize)] struct StockReserved { order_id: String, amount_cents: u64 }
 //! # oncebox::event!(StockReserved = "StockReserved", aggregate "Order", id order_id);
 //! async fn capture(event: Message<StockReserved>, payments: Table) -> Result<HttpCall, HandlerError> {
 //!     let body = serde_json::json!({ "order": event.order_id, "amount_cents": event.amount_cents });
