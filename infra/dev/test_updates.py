@@ -13,6 +13,7 @@ from oncebox_dev.advice import Advice
 from oncebox_dev.binaries import Installed
 from oncebox_dev.clients import clients, depth
 from oncebox_dev.emulator import Emulator
+from oncebox_dev.seed import Seed
 from oncebox_dev.template import Template
 from test_dev import STARTER
 
@@ -63,6 +64,28 @@ class Deployed(unittest.TestCase):
         names = self.update(("MemorySize: 256", "MemorySize: 300"))
         self.assertEqual([client.scan(TableName=names.tables[each])["Count"] for each in ("accounts", "timers")], [1, 1])
         self.assertEqual(depth(self.aws, names.queues["charge-order"]), 1)
+
+    def test_a_key_that_dynamodb_refuses_does_not_empty_the_table(self):
+        table, key = self.update().tables["accounts"], {"account_id": {"S": "a-1"}}
+        self.aws["dynamodb"].put_item(TableName=table, Item=key)
+        for slip in ("KeySchema: [{ AttributeName: accountId, KeyType: HASH }]", "Keyschema: []"):
+            edit = ("KeySchema: [{ AttributeName: account_id, KeyType: HASH }]", slip)
+            self.assertRaisesRegex(RuntimeError, "AccountsTable: the KeySchema must", self.update, edit)
+        self.assertEqual(self.aws["dynamodb"].get_item(TableName=self.update().tables["accounts"], Key=key)["Item"], key)
+
+    def test_a_new_type_of_a_key_replaces_the_table_and_its_undo_restores_the_seed(self):
+        file, client = self.folder / "seed.json", self.aws["dynamodb"]
+        file.write_text('{"accounts": [{"account_id": "a-1", "by": "seed"}, {"account_id": "a-2", "by": "seed"}]}')
+        seed, names, item = Seed(file), self.update(), {"account_id": {"S": "a-1"}, "by": {"S": "function"}}
+        self.assertEqual([seed.load(self.aws, names) for _ in range(2)], [2, 0])
+        table = self.update(("account_id, AttributeType: S }]", "account_id, AttributeType: N }]")).tables["accounts"]
+        self.assertRaises(ClientError, client.put_item, TableName=table, Item=item)
+
+        names = self.update()
+        client.put_item(TableName=table, Item=item)
+        seed.load(self.aws, names)
+        items = client.scan(TableName=table)["Items"]
+        self.assertEqual({each["account_id"]["S"]: each["by"]["S"] for each in items}, {"a-1": "function", "a-2": "seed"})
 
     def test_a_copy_of_a_function_cannot_take_its_name(self):
         copy = re.search(r"(?s)  PlaceOrderFunction:.*?(?=  PlaceOrderUrl:)", TEMPLATE)[0].replace("PlaceOrder", "Refund")

@@ -6,6 +6,7 @@ import shlex
 import threading
 import time
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
@@ -162,6 +163,10 @@ class Project:
             lines = (f"{setting}={shlex.quote(value)}\n" for setting, value in (own | variables(self._emulator.endpoint)).items())
             (self._local / f"{name}.env").write_text("".join(lines))
         say(*dict.fromkeys(self._missing_tables(settings)))
+        if self._seed:
+            # A replaced table needs its items before the restart retries the waiting messages. The next load reports a mistake.
+            with suppress(RuntimeError):
+                self._seed.load(self._aws, self.names)
         self._restart_all()
         self._compare_handlers()
 

@@ -18,6 +18,8 @@ def install() -> None:
     wrap(handlers, "_deploy_stack_async", _keep_data)
     functions = provisioners._RESOURCE_HANDLERS["AWS::Lambda::Function"]
     functions["create"] = functools.partial(_refuse_taken_name, functions["create"])
+    tables = provisioners._RESOURCE_HANDLERS["AWS::DynamoDB::Table"]
+    tables["update"] = functools.partial(_update_table, tables["update"])
 
 
 def _refuse_cycle(original: Original, template: Json, conditions: Json, **options: Any) -> Any:
@@ -36,6 +38,20 @@ def _refuse_taken_name(original: Original, logical_id: str, properties: Json, st
     if (name := properties.get("FunctionName")) and name in lambda_svc._functions:
         raise ValueError(f"the function {name} already exists; give this one another FunctionName")
     return original(logical_id, properties, stack)
+
+
+def _update_table(original: Original, name: str, old: Json, new: Json, *more: Any) -> Any:
+    """MiniStack would empty the table for a key that DynamoDB refuses, and would ignore a key's new type."""
+    if _has_valid_key(old) and not _has_valid_key(new):
+        raise ValueError("the KeySchema must begin with a HASH key, and each of its attributes must be in AttributeDefinitions")
+    if provisioners._requires_replacement_dynamodb(old, new):
+        old = old | {"KeySchema": None}  # so that MiniStack replaces the table
+    return original(name, old, new, *more)
+
+
+def _has_valid_key(table: Json) -> bool:
+    keys, defined = table.get("KeySchema") or [{}], {each.get("AttributeName") for each in table.get("AttributeDefinitions") or []}
+    return keys[0].get("KeyType") == "HASH" and all(each.get("AttributeName") in defined for each in keys)
 
 
 async def _keep_data(original: Original, name: str, *arguments: Any, **options: Any) -> None:
