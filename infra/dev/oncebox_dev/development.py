@@ -57,7 +57,8 @@ def _batch(original: Original, mapping: Json, function: Json, event: Json, messa
 def _invocation(original: Original, function: Json, event: Any) -> Json:
     result: Json = original(function, event)
     if (batch := getattr(_polling, "batch", None)) and not result.get("error"):
-        _undelete(*batch, _failures(result))
+        url, messages = batch
+        _undelete(url, messages, _failures(result))
         result = _deliver_again(original, function, event, result)
     journal.invocation(function, event, result)
     return result
