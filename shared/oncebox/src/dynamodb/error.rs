@@ -258,6 +258,11 @@ impl WriteError {
         }
     }
 
+    /// Returns whether the same request fails until the code or the deployment changes. An expired signature ends by itself.
+    pub(crate) fn needs_a_change(&self) -> bool {
+        self.is_lasting() && !self.has_expired_signature()
+    }
+
     /// Returns whether DynamoDB has evaluated every condition. A conflict or a throttled action hides whether the others
     /// were true.
     pub(crate) fn is_definite(&self) -> bool {

@@ -43,7 +43,7 @@ impl Outbox {
             Some(reason) if reason.code == CancelCode::TransactionConflict => Err(CommitError::RequestInProgress),
             Some(reason) if !reason.code.is_temporary() => Ok(self.recognise(request, reason)),
             // This function cannot have committed the request either, so its refusal is the better answer.
-            _ if error.is_lasting() => {
+            _ if error.needs_a_change() => {
                 tracing::warn!(error = ?RedactedError(&error), "the inbox cannot be asked whether a request is repeated");
                 Ok(None)
             }

@@ -75,7 +75,7 @@ impl Quarantine {
             .return_values_on_condition_check_failure(ReturnValuesOnConditionCheckFailure::AllOld);
         let action = TransactWriteItem::builder().put(put.build()?).build();
         match self.database.transact(&[action], deadline).await {
-            Err(error) if !error.condition_failed(0) && !error.is_lasting() => Err(error.into()),
+            Err(error) if !error.condition_failed(0) && !error.needs_a_change() => Err(error.into()),
             Err(WriteError::Cancelled(mut reasons)) => Ok(reasons.pop().and_then(|reason| reason.item)),
             Ok(()) | Err(_) => Ok(None),
         }
