@@ -1,4 +1,4 @@
-//! What the test kit says about code that uses other keys than its table has. `infra/dev` tests the same for `make dev`.
+//! What the test kit says about code that uses other keys than its table has. `infra/dev` tests what `make dev` says.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -34,7 +34,7 @@ const INVOCATION_PACE: usize = 1_000;
 const ANSWERS_TO_GROW: usize = 50;
 /// For how long a throttled invocation is retried. A long command must outlast a burst of the functions' own work.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The same for a function that has not answered yet, and whose reserved concurrency can be 0.
+/// The limit for a function that has not answered yet. Its reserved concurrency can be 0, and then no retry helps.
 const SHORT_PATIENCE: Duration = Duration::from_secs(5);
 /// The shortest and the longest pause before a retry.
 const MIN_PAUSE: Duration = Duration::from_millis(50);

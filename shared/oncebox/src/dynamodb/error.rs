@@ -258,7 +258,8 @@ impl WriteError {
         }
     }
 
-    /// Returns whether the same request fails until the code or the deployment changes. An expired signature ends by itself.
+    /// Returns whether the same request fails until the code or the deployment changes. After an expired signature, a later
+    /// request can succeed without that.
     pub(crate) fn needs_a_change(&self) -> bool {
         self.is_lasting() && !self.has_expired_signature()
     }

@@ -91,7 +91,7 @@ impl OutboxTable {
         let mut finished = Finished::default();
         let (mut deletes, mut updates, mut copies, mut rejected) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
 
-        // Decide what becomes of each row.
+        // Decide what happens to each row.
         for (index, publication) in publications.iter().enumerate() {
             match publication.outcome() {
                 Outcome::Published => {

@@ -43,7 +43,7 @@ pub(crate) use tables::{Tables, UsedTable};
 /// How often a request is sent to a consumer that does not answer. A redo that was committed is a duplicate next time.
 const ATTEMPTS: usize = 3;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// The messages in quarantine about which a consumer is asked together.
+/// The largest number of quarantined messages in one question to a consumer.
 const QUARANTINE_BATCH: usize = 100;
 
 /// What an operator says about the selected events that wait.
