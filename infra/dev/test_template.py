@@ -12,6 +12,7 @@ from oncebox_dev.binaries import Installed
 from oncebox_dev.clients import clients
 from oncebox_dev.emulator import Emulator
 from oncebox_dev.lint import TemplateFile
+from oncebox_dev.public_urls import closed_urls
 from oncebox_dev.references import broken_references
 from oncebox_dev.stack import deploy
 from oncebox_dev.template import Template
@@ -69,6 +70,27 @@ class Mistakes(unittest.TestCase):
         with contextlib.redirect_stdout(io.StringIO()) as output, self.assertRaisesRegex(RuntimeError, "has a mistake"):
             TemplateFile(self.read(text).path).check()
         self.assertRegex(output.getvalue(), r"template.yaml:\d+: E9138 .*remove ChargeOrder from the DependsOn of ChargeOrderFunction")
+
+    def test_a_public_url_without_its_permissions_is_a_warning(self):
+        def permission(action, function="!Ref PlaceOrderFunction", principal="'*'"):
+            properties = f"Action: lambda:{action}, FunctionName: {function}, Principal: {principal}"
+            return f"  {action}: {{ Type: AWS::Lambda::Permission, Properties: {{ {properties} }} }}\n"
+
+        def public(*permissions):
+            text = starter.replace("!If [IsEmulator, NONE, AWS_IAM]", "NONE")
+            return self.read(text.replace("Resources:\n", "Resources:\n" + "".join(permissions)))
+
+        shutil.copytree(STARTER / "oncebox", self.folder / "oncebox")
+        starter, of_url = (STARTER / "template.yaml").read_text(), permission("InvokeFunctionUrl")
+        with contextlib.redirect_stdout(io.StringIO()) as output:
+            TemplateFile(public().path).check(is_strict=True)
+        self.assertRegex(output.getvalue(), r"template.yaml:\d+: warning: on AWS, PlaceOrderUrl answers .*403.*FunctionUrlConfig")
+
+        not_public = permission("InvokeFunction", principal="sns.amazonaws.com")
+        for other in ("", not_public, permission("InvokeFunction", "!Ref ChargeOrderFunction")):
+            self.assertEqual(len(list(closed_urls(public(of_url, other)))), 1, other)
+        self.assertEqual(list(closed_urls(public(of_url, permission("InvokeFunction", "!Sub '${PlaceOrderFunction.Arn}'")))), [])
+        self.assertEqual(list(closed_urls(self.read(starter))), [])
 
     def test_a_misspelled_parameter_of_an_application_is_refused(self):
         shutil.copytree(STARTER / "oncebox", self.folder / "oncebox")

@@ -6,6 +6,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+from .public_urls import closed_urls
 from .references import broken_references
 from .template import Template
 from .terminal import say, shortened
@@ -57,7 +58,7 @@ class TemplateFile:
         _refuse(broken)
         fatal, others = _lint(self._path)
         _refuse(fatal + others if is_strict and any(ERROR.search(each) for each in others) else fatal)
-        say(*others)
+        say(*others, *(warning for each in parts for warning in closed_urls(each)))
         self._is_valid = True
         return template
 
