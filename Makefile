@@ -97,8 +97,8 @@ TESTED := (($(LIBRARIES) | $(call any,binary,$(SUITES))) - $(call any,test,$(SLO
 
 test-rest: test-tools build
 	$(NEXTEST) nextest run --workspace --all-targets $(FEATURES) -E 'not ($(TESTED))'
-	@# Not beside nextest, because functions time out when too many emulators share two cores.
-	echo test-demo test-guides test-scripts | xargs -n 1 -P 2 $(MAKE)
+	@# Not beside nextest, because functions time out when too many emulators share two cores. The longest suite starts first.
+	echo test-scripts test-demo test-guides | xargs -n 1 -P 2 $(MAKE)
 
 .PHONY: test-demo test-guides test-scripts
 test-demo:
