@@ -88,7 +88,7 @@ test-tools: .local/nextest examples browser $(CDK_TEMPLATE)
 
 .PHONY: test-all test-rest
 test-all: test ## run every test, which needs Node, and installs nextest, SAM, CDK and Chromium
-	$(MAKE) test-rest
+	$(MAKE) test-rules test-rest
 
 # The tests of `make test`, as a filter of nextest.
 any = (none() $(foreach name,$(2),| $(1)($(name))))
@@ -100,7 +100,11 @@ test-rest: test-tools build
 	@# Not beside nextest, because functions time out when too many emulators share two cores. The longest suite starts first.
 	echo test-scripts test-demo test-guides | xargs -n 1 -P 2 $(MAKE)
 
-.PHONY: test-demo test-guides test-scripts
+.PHONY: test-rules test-demo test-guides test-scripts
+test-rules:
+	$(VENV) sam
+	cd infra/check && ../../.local/sam/bin/python -m unittest
+
 test-demo:
 	cd infra/local && ../../.local/emulator/bin/python -m tests.demo_test
 
@@ -111,7 +115,6 @@ test-guides:
 
 test-scripts:
 	cd infra/local && ../../.local/emulator/bin/python -m unittest discover -s tests -t .
-	cd infra/check && ../../.local/sam/bin/python -m unittest
 	cd infra/dev && ../../.local/runner/bin/python -m unittest
 	cd infra/dev && BINARIES="$(PROGRAMS)" ../../.local/runner/bin/python -m unittest tickets_test
 	cd infra/local && ../../.local/emulator/bin/python -m tests.permissions_test
