@@ -92,6 +92,13 @@ class Mistakes(unittest.TestCase):
         self.assertEqual(list(closed_urls(public(of_url, permission("InvokeFunction", "!Sub '${PlaceOrderFunction.Arn}'")))), [])
         self.assertEqual(list(closed_urls(self.read(starter))), [])
 
+    def test_a_half_written_url_or_permission_is_left_to_the_linter(self):
+        for kind in ("Url", "Permission"):
+            template = self.read(f"Resources:\n  Half:\n    Type: AWS::Lambda::{kind}\n    Properties:\n      AuthType:NONE\n")
+            with contextlib.redirect_stdout(io.StringIO()) as output:
+                TemplateFile(template.path).check()
+            self.assertIn("E3012", output.getvalue())
+
     def test_a_misspelled_parameter_of_an_application_is_refused(self):
         shutil.copytree(STARTER / "oncebox", self.folder / "oncebox")
         text = (STARTER / "template.yaml").read_text().replace("EventTypes:", "EventType:")

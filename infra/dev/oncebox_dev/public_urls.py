@@ -11,7 +11,8 @@ ACTIONS = ("lambda:InvokeFunctionUrl", "lambda:InvokeFunction")  # AWS needs bot
 
 def closed_urls(template: Template) -> Iterator[str]:
     """Yields a warning for each one. A conditional `AuthType` has none, because the starter's is `NONE` only on the emulator."""
-    resources = template.body["Resources"]
+    # cfn-lint names a resource whose properties are half written.
+    resources = {name: each for name, each in template.body["Resources"].items() if isinstance(each["Properties"], dict)}
     permissions = [each["Properties"] for each in resources.values() if each["Type"] == "AWS::Lambda::Permission"]
     public = [(each.get("Action"), _named(template, each.get("FunctionName"))) for each in permissions if each.get("Principal") == "*"]
 
