@@ -10,7 +10,10 @@ ACTIONS = ("lambda:InvokeFunctionUrl", "lambda:InvokeFunction")  # AWS needs bot
 
 
 def closed_urls(template: Template) -> Iterator[str]:
-    """Yields a warning for each one. A conditional `AuthType` has none, because the starter's is `NONE` only on the emulator."""
+    """Yields a warning for each public URL that lacks a permission.
+
+    It skips a conditional `AuthType`, with which the starter makes its URL public only on the emulator.
+    """
     # cfn-lint names a resource whose properties are half written.
     resources = {name: each for name, each in template.body["Resources"].items() if isinstance(each["Properties"], dict)}
     permissions = [each["Properties"] for each in resources.values() if each["Type"] == "AWS::Lambda::Permission"]

@@ -258,8 +258,8 @@ impl WriteError {
         }
     }
 
-    /// Returns whether the same request fails until the code or the deployment changes. After an expired signature, a later
-    /// request can succeed without that.
+    /// Returns whether the same request fails until the code or the deployment changes. An expired signature needs no
+    /// change, because the next request gets a new one.
     pub(crate) fn needs_a_change(&self) -> bool {
         self.is_lasting() && !self.has_expired_signature()
     }
