@@ -10,6 +10,7 @@ ALL = (
     "133ab433",
     "5f6afdb9",
     "604ab405",
+    "2db6d4cb",
 )
 
 # The first release has another layout, and test_first.py is its own check.
