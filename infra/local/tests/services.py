@@ -27,6 +27,8 @@ from tests import starter_test
 STARTER = ROOT / "templates" / "starter"
 PROJECT = ROOT / "target" / "services" / "service"
 BUILT = PROJECT.parent / "target" / "debug"
+# Each file becomes a further binary of the project.
+FUNCTIONS = sorted(Path(__file__).with_name("functions").glob("*.rs"))
 CLI = Path(os.environ.get("ONCEBOX_CLI") or TARGET / "debug" / "oncebox").resolve()
 PATIENCE_SECONDS = 600  # only against a hang
 # The CLI advises no replay for a younger event, which can still be on its way.
@@ -50,13 +52,16 @@ def replaced(text, *changes):
 def build():
     """Creates and compiles the project. Call it before `clients`, which removes variables that Cargo's cache depends on."""
     if os.environ.get("NO_BUILD"):
-        assert (BUILT / "charge-order").exists(), "the project is not built; leave out NO_BUILD"
+        for name in ("charge-order", *(file.stem for file in FUNCTIONS)):
+            assert (BUILT / name).exists(), f"{name} is not built; leave out NO_BUILD"
         return
     starter_test.create_workspace(PROJECT)
     new = ["lambda", "new", "--template", "oncebox/templates/starter", "--render-var", "oncebox=../oncebox", "-y"]
     subprocess.run([ensure("cargo-lambda").with_name("cargo-lambda"), *new, PROJECT.name], cwd=PROJECT.parent, check=True)
     code = PROJECT / "src" / "lib.rs"
     code.write_text(replaced(code.read_text(), *EDITS))
+    for file in FUNCTIONS:
+        shutil.copy(file, PROJECT / "src" / "bin")
     folders = {"CARGO_BUILD_BUILD_DIR": str(TARGET), "CARGO_TARGET_DIR": str(BUILT.parent)}
     subprocess.run([*starter_test.CARGO_TEST.split(), "--no-run"], cwd=PROJECT, env=os.environ | folders, check=True)
 
@@ -132,20 +137,26 @@ class Service:
         time.sleep(max(0, newest + USUAL_DELAY_SECONDS - time.time()))
 
     @contextmanager
-    def losing(self, consumer, publisher):
-        """Purges the events that reach a consumer's queues inside of this block."""
-        publisher.wait_until_published()
-        self.settle()
+    def paused(self, consumer):
+        """Stops the deliveries to a consumer inside of this block, and yields the URLs of its queues."""
         client = self.aws["lambda"]
         mappings = client.list_event_source_mappings(FunctionName=self.names.functions[consumer])["EventSourceMappings"]
         for mapping in mappings:
             client.update_event_source_mapping(UUID=mapping["UUID"], Enabled=False)
-        yield
-        publisher.wait_until_published()
+        yield [self.aws["sqs"].get_queue_url(QueueName=each["EventSourceArn"].rpartition(":")[2])["QueueUrl"] for each in mappings]
         for mapping in mappings:
-            queue = self.aws["sqs"].get_queue_url(QueueName=mapping["EventSourceArn"].rpartition(":")[2])["QueueUrl"]
-            self.aws["sqs"].purge_queue(QueueUrl=queue)
             client.update_event_source_mapping(UUID=mapping["UUID"], Enabled=True)
+
+    @contextmanager
+    def losing(self, consumer, publisher):
+        """Purges the events that reach a consumer's queues inside of this block."""
+        publisher.wait_until_published()
+        self.settle()
+        with self.paused(consumer) as queues:
+            yield
+            publisher.wait_until_published()
+            for queue in queues:
+                self.aws["sqs"].purge_queue(QueueUrl=queue)
 
     def effects(self):
         """Returns the order of each write to an account, as they were committed."""
@@ -160,11 +171,11 @@ class Service:
         session = boto3.Session(keys["AccessKeyId"], keys["SecretAccessKey"], keys["SessionToken"], region_name=REGION)
         return session.client(service, endpoint_url=self.emulator.endpoint)
 
-    def run(self, *arguments):
+    def run(self, *arguments, **settings):
         """Runs the CLI with the operator's role, and adds no selection."""
         keys = self._session()
         role = {"AWS_SECRET_ACCESS_KEY": keys["SecretAccessKey"], "AWS_SESSION_TOKEN": keys["SessionToken"]}
-        environment = variables(self.emulator.endpoint, keys["AccessKeyId"]) | role | {"XDG_STATE_HOME": str(self.folder)}
+        environment = variables(self.emulator.endpoint, keys["AccessKeyId"]) | role | {"XDG_STATE_HOME": str(self.folder)} | settings
         done = subprocess.run([CLI, *arguments], env=environment, input="", capture_output=True, text=True, timeout=PATIENCE_SECONDS)
         line = f"{self.role}$ oncebox {shlex.join(arguments)}   # exit status {done.returncode}"
         print(line, flush=True)
@@ -172,19 +183,32 @@ class Service:
             log.write(f"{line}\n{done.stdout}{done.stderr}\n")
         return done
 
-    def oncebox(self, *arguments):
-        return self.run(*arguments, "--stack", self.name)
+    def oncebox(self, *arguments, **settings):
+        return self.run(*arguments, "--stack", self.name, **settings)
+
+    def ask(self, *question, **settings):
+        """Returns the exit status of a command, and its JSON."""
+        done = self.oncebox(*question, "--json", **settings)
+        assert done.stdout, done.stderr
+        return done.returncode, json.loads(done.stdout)
+
+    def next_replays(self, *question):
+        """Returns the arguments of each replay under "Next"."""
+        _, answer = self.ask(*question)
+        return printed_replays("\n".join(answer["next"]))
+
+    def run_replays(self, replays):
+        statuses = [self.run(*replay, "--yes").returncode for replay in replays]
+        return Counter(replays=len(statuses), failed_replays=sum(status != 0 for status in statuses))
 
     def repair(self, *questions):
-        """Runs every replay that these commands print, until they print none. Returns figures about the replays."""
+        """Runs every replay that these commands print under "Next", until they print none. Returns figures about the replays."""
         figures = Counter()
         for rounds_left in reversed(range(MOST_ROUNDS)):
-            answers = [self.oncebox(*question) for question in questions]
-            replays = dict.fromkeys(replay for answer in answers for replay in printed_replays(answer.stdout + answer.stderr))
+            replays = dict.fromkeys(replay for question in questions for replay in self.next_replays(*question))
             if not replays or not rounds_left:
                 break
-            for replay in replays:
-                figures.update(replays=1, failed_replays=int(self.run(*replay, "--yes").returncode != 0))
+            figures.update(self.run_replays(replays))
             self.settle()
         figures.update(still_printed=len(replays))
         return figures
@@ -209,18 +233,19 @@ def count(wanted, before, after):
     )
 
 
-def denials(emulator):
+def denials(emulator, intended=()):
     """Returns each request of a function, a topic or an operator that its permissions did not allow."""
-    found = Decisions(emulator.permission_log).read()
+    found = [each for each in Decisions(emulator.permission_log).read() if each not in intended]
     for each in found:
         print(each)
     return found
 
 
-def finish(emulator, figures, zeros, least_repaired):
-    """Prints the figures as the last line, and fails if one misses its target."""
-    missed = [name for name in zeros if figures[name]] + ["repaired"] * (figures["repaired"] < least_repaired)
+def finish(emulator, figures, zeros, least_repaired, **least):
+    """Prints the figures as the last line, and fails if one misses its target. `least` has the minimum of further figures."""
+    least = {"repaired": least_repaired} | least
+    missed = [name for name in zeros if figures[name]] + [name for name in least if figures[name] < least[name]]
     print(f"The output of every command is in {emulator.log.with_name('commands.log').relative_to(ROOT)}.")
     print(f"Missed: {', '.join(missed)}" if missed else "Passed")
-    print(json.dumps({name: figures[name] for name in (*zeros, "repaired", "replays")}), flush=True)
+    print(json.dumps({name: figures[name] for name in (*zeros, *least, "replays")}), flush=True)
     sys.exit(bool(missed))
