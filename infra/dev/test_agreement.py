@@ -2,7 +2,7 @@
 
 import unittest
 
-from oncebox_dev.agreement import Filter, compare
+from oncebox_dev.checks.agreement import Filter, compare
 
 
 def found(*filters, has_decoders=False, knows_senders=True):

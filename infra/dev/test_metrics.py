@@ -5,7 +5,7 @@ import unittest
 from unittest.mock import patch
 
 from ministack.services import cloudwatch, lambda_svc
-from oncebox_dev import metrics
+from oncebox_dev.server import metrics
 
 DIRECTIVE = {"Namespace": "shop", "Dimensions": [["consumer"]], "Metrics": [{"Name": "Applied"}, {"Name": "Lag"}]}
 LINE = json.dumps({"_aws": {"CloudWatchMetrics": [DIRECTIVE]}, "consumer": "billing", "Applied": 2, "Lag": [5, 7]})

@@ -16,10 +16,10 @@ from oncebox_dev.binaries import Installed
 from oncebox_dev.clients import clients
 from oncebox_dev.emulator import Emulator
 from oncebox_dev.external import External
-from oncebox_dev.parameters import Overrides
 from oncebox_dev.seed import Seed
-from oncebox_dev.stand_ins import _client
 from oncebox_dev.template import Template
+from oncebox_dev.values.parameters import Overrides
+from oncebox_dev.values.stand_ins import _client
 from test_dev import FUNCTION, HERE, STARTER, Running
 from test_wrong_keys import create_table
 

@@ -11,8 +11,8 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from oncebox_dev.parameters import Overrides, masked
 from oncebox_dev.template import Template
+from oncebox_dev.values.parameters import Overrides, masked
 from test_dev import COMMAND, HERE, STARTER
 
 

@@ -8,8 +8,8 @@ from contextlib import redirect_stdout
 from pathlib import Path
 
 from boto3.dynamodb.types import TypeSerializer
+from oncebox_dev.output.story import ERROR_LENGTH, Story
 from oncebox_dev.skip import milliseconds
-from oncebox_dev.story import ERROR_LENGTH, Story
 
 BATCH = {"Records": [{"eventSource": "aws:sqs"}]}
 

@@ -9,11 +9,11 @@ from pathlib import Path
 
 from botocore.exceptions import ClientError
 from oncebox_dev.binaries import Installed
+from oncebox_dev.checks.lint import TemplateFile
+from oncebox_dev.checks.public_urls import closed_urls
+from oncebox_dev.checks.references import broken_references
 from oncebox_dev.clients import clients
 from oncebox_dev.emulator import Emulator
-from oncebox_dev.lint import TemplateFile
-from oncebox_dev.public_urls import closed_urls
-from oncebox_dev.references import broken_references
 from oncebox_dev.stack import deploy
 from oncebox_dev.template import Template
 

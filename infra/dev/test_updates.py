@@ -9,10 +9,10 @@ from unittest import mock
 
 from botocore.exceptions import ClientError
 from oncebox_dev import stack
-from oncebox_dev.advice import Advice
 from oncebox_dev.binaries import Installed
 from oncebox_dev.clients import clients, depth
 from oncebox_dev.emulator import Emulator
+from oncebox_dev.output.advice import Advice
 from oncebox_dev.seed import Seed
 from oncebox_dev.template import Template
 from test_dev import STARTER

@@ -12,8 +12,8 @@ import boto3
 from botocore.exceptions import ClientError
 from oncebox_dev.clients import clients
 from oncebox_dev.emulator import ACCOUNT, REGION, Emulator
+from oncebox_dev.output.story import Story
 from oncebox_dev.stack import Names
-from oncebox_dev.story import Story
 
 SECRET = {"S": "secret-customer"}
 LEDGER, MONTHS, INBOX = "shop-LedgerTable-1", "shop-MonthsTable-1", "shop-InboxTable-1"

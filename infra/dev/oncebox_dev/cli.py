@@ -18,21 +18,21 @@ from botocore.exceptions import BotoCoreError, ClientError
 from . import lambda_build, running, stack
 from .binaries import Prebuilt
 from .cargo import Cargo
+from .checks.lint import TemplateFile
 from .clients import Json, clients
 from .discovery import Deployed
 from .emulator import OPERATOR, REGION, Emulator, variables
 from .examples import commands, invocation_url
 from .external import LOCALSTACK, External, stack_name
-from .lint import TemplateFile
-from .parameters import Overrides
 from .project import KEEP_DAYS, STACK, Builder, Project
 from .running import write_exports
+from .saved_files import SavedFiles
 from .seed import Seed
 from .skip import Skip, milliseconds
 from .template import Template
 from .terminal import printable, say
-from .watcher import Watcher
-from .watching import Watching
+from .values.parameters import Overrides
+from .watch_mode import WatchMode
 
 LOCAL = Path(".local")
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -144,32 +144,32 @@ def _run(options: argparse.Namespace, builder: Builder, local: Path) -> None:
     template, overrides = file.check(), Overrides(options.parameter_overrides)
     overrides.check(template, STACK)
     examples = _examples(options, template)
-    with Emulator(local, is_development=True) as emulator, Watcher() as watcher:
+    with Emulator(local, is_development=True) as emulator, SavedFiles() as files:
         project = Project(emulator, local, file, overrides, builder, options.seed and Seed(options.seed), options.verbose)
-        watcher.watch(*project.inputs())  # before the first build, which leaves minutes for an edit
+        files.watch(*project.inputs())  # before the first build, which leaves minutes for an edit
         project.start(template)
-        watcher.watch(*project.inputs())
+        files.watch(*project.inputs())
         with running.advertised(local, emulator.endpoint):
             _announce(examples, project, emulator, local)
             threading.Thread(target=_print_news, args=(project.print_news, emulator), daemon=True).start()
             while True:
                 emulator.check()
-                if watcher.has_saved(1):
-                    watcher.watch(*project.inputs())
+                if files.has_saved(1):
+                    files.watch(*project.inputs())
                     project.reload()
-                    watcher.watch(*project.inputs())
+                    files.watch(*project.inputs())
 
 
 def _watch(options: argparse.Namespace, local: Path) -> None:
     with Emulator(local, is_development=True, is_watched=True) as emulator:
-        watching = Watching(emulator, local, options.verbose)
+        mode = WatchMode(emulator, local, options.verbose)
         with running.advertised(local, emulator.endpoint, is_watched=True):
             say(
                 "Watching until Ctrl-C. The consumers of oncebox get every message twice.",
-                f"  For cdk, terraform, aws and oncebox:  source {watching.exports}",
+                f"  For cdk, terraform, aws and oncebox:  source {mode.exports}",
                 "",
             )
-            threading.Thread(target=_print_news, args=(watching.print_news, emulator), daemon=True).start()
+            threading.Thread(target=_print_news, args=(mode.print_news, emulator), daemon=True).start()
             while True:
                 emulator.check()
                 time.sleep(1)

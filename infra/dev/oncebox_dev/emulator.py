@@ -41,7 +41,8 @@ def variables(endpoint: str, access_key_id: str = ACCESS_KEY_ID, region: str = R
 class Emulator:
     """MiniStack on a free port of 127.0.0.1, with its files below `local`. Its queues can shorten retry delays to some seconds.
 
-    With `is_development`, it behaves as `development.py` describes, and writes a journal. `is_watched` adds `deployments.py`.
+    With `is_development`, it behaves as `server/development.py` describes, and writes a journal.
+    `is_watched` adds `server/deployments.py`.
     """
 
     def __init__(self, local: Path, longest_retry_delay: int | None = None, is_development: bool = False, is_watched: bool = False) -> None:

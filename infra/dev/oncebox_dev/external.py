@@ -21,13 +21,13 @@ from .binaries import Binaries
 from .clients import Json, clients
 from .conditions import simplify_conditions
 from .emulator import http
-from .parameters import OF_RUNNER, WithoutValues
 from .portable import make_deletable, portable
 from .routes import Route, function_urls, routes
 from .seed import Seed
 from .stack import MISSING, Names
 from .template import Template, short_name
 from .terminal import say, shortened
+from .values.parameters import OF_RUNNER, WithoutValues
 
 LOCALSTACK = "http://127.0.0.1:4566"
 STACK_NAME = re.compile(r"[a-z][a-z0-9-]{1,38}[a-z0-9]")  # which also suits its bucket, and leaves room in the names of functions

@@ -1,4 +1,4 @@
-"""Creates the operator's role on the emulator, and reads the decisions that `iam.py` records."""
+"""Creates the operator's role on the emulator, and reads the decisions that `server/iam.py` records."""
 
 import json
 from contextlib import suppress

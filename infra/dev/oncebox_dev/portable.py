@@ -9,9 +9,9 @@ from samtranslator.model.exceptions import InvalidDocumentException
 from samtranslator.parser.parser import Parser
 from samtranslator.translator.translator import Translator
 
+from .checks.references import SAM
 from .clients import Json
 from .emulator import ACCESS_KEY_ID, REGION, SECRET_ACCESS_KEY
-from .references import SAM
 from .template import Template
 
 # The attribute of a nested stack that has an output, and the same in the text of Fn::Sub.

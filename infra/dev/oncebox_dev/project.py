@@ -13,19 +13,19 @@ from typing import Protocol
 from botocore.exceptions import ClientError
 
 from . import stack
-from .advice import Advice
-from .agreement import disagreements
 from .binaries import Installed
+from .checks.agreement import disagreements
+from .checks.lint import TemplateFile
 from .clients import clients
 from .emulator import REGION, Emulator, variables
-from .lint import TemplateFile
-from .parameters import Overrides
+from .output.advice import Advice
+from .output.story import Story
 from .permissions import Decisions, create_operator
 from .routes import Route, routes
 from .seed import Seed
-from .story import Story
 from .template import Template
 from .terminal import say
+from .values.parameters import Overrides
 
 STACK = "oncebox"
 KEEP_DAYS = 7  # so that `oncebox trace` finds published events

@@ -6,8 +6,8 @@ import time
 from contextlib import suppress
 from datetime import UTC, datetime
 
-from .changes import UNITS, duration, plain, short_id
 from .clients import Clients, Json
+from .output.changes import UNITS, duration, plain, short_id
 from .stack import Names
 from .terminal import say
 

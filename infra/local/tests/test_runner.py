@@ -8,9 +8,9 @@ import zipfile
 from pathlib import Path
 
 from oncebox_dev.binaries import Binaries
-from oncebox_dev.changes import as_json, plain
 from oncebox_dev.clients import clients, invoke
 from oncebox_dev.emulator import Emulator
+from oncebox_dev.output.changes import as_json, plain
 from oncebox_dev.stack import deploy
 from oncebox_dev.template import Template
 

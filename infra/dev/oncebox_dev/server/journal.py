@@ -1,4 +1,4 @@
-"""Records writes, publications and invocations as lines of JSON, which `story.py` prints. This runs in the emulator's process."""
+"""Records writes, publications and invocations as lines of JSON, which `output/story.py` prints."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Leaves a stack ready for the next update after one has failed, as CloudFormation does. This runs in the emulator's process."""
+"""Leaves a stack ready for the next update after one has failed, as CloudFormation does."""
 
 import functools
 import graphlib

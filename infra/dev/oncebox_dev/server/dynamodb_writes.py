@@ -1,4 +1,4 @@
-"""Makes MiniStack's DynamoDB refuse the writes that DynamoDB refuses. This runs in the emulator's process.
+"""Makes MiniStack's DynamoDB refuse the writes that DynamoDB refuses.
 
 MiniStack checks a single write more strictly than the same action in a transaction, so most wrappers only call its own checks. They
 depend on the pinned version of MiniStack. `tests/contract/refusals.rs` compares the results with DynamoDB's.

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from .clients import Json
+from ..clients import Json
+from ..template import Template
 from .expressions import Parts, Scope, merged
-from .template import Template
 
 EXPORT, PARAMETER, SECURE_PARAMETER, SECRET = "export", "ssm", "ssm-secure", "secretsmanager"
 DYNAMIC = re.compile(rf"\{{\{{resolve:({PARAMETER}|{SECURE_PARAMETER}|{SECRET}):([^{{}}]+)\}}\}}")

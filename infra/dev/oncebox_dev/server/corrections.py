@@ -1,16 +1,21 @@
-"""The emulator's process, which `Emulator` starts and configures."""
+"""Small corrections of MiniStack, which need no module of their own."""
 
 import json
-import os
-from pathlib import Path
 from typing import Any
 
 from hypercorn.config import Config
-from ministack.app import main
 from ministack.services import cloudformation, eventbridge, lambda_svc, sqs
 from ministack.services.cloudformation import engine, provisioners
 
-from . import deployments, development, dynamodb_writes, iam, metrics, openapi, resource_settings, wrong_keys
+
+def install() -> None:
+    keep_connections_open()
+    move_dead_letters()
+    find_buses_by_arn()
+    read_concurrency_as_number()
+    split_in_conditions()
+    keep_attributes_in_updates()
+    log_crashes()
 
 
 def limit_retry_delays(seconds: int) -> None:
@@ -121,26 +126,3 @@ def log_crashes() -> None:
 def keep_connections_open() -> None:
     """MiniStack sets a timeout of 75 seconds, and a client that reuses a connection at that moment gets an error."""
     Config.keep_alive_timeout = property(lambda _: 3600, lambda _, _seconds: None)
-
-
-if __name__ == "__main__":
-    keep_connections_open()
-    iam.install()
-    metrics.install()
-    move_dead_letters()
-    dynamodb_writes.install()
-    find_buses_by_arn()
-    read_concurrency_as_number()
-    split_in_conditions()
-    keep_attributes_in_updates()
-    openapi.install()
-    resource_settings.install()
-    log_crashes()
-    if os.environ.get("JOURNAL"):
-        development.install()
-        wrong_keys.install()
-    if file := os.environ.get("DEPLOYMENTS"):
-        deployments.install(Path(file))
-    if longest := os.environ.get("LONGEST_RETRY_DELAY"):
-        limit_retry_delays(int(longest))
-    main()

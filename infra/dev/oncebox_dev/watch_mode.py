@@ -10,14 +10,14 @@ from . import running
 from .clients import clients
 from .discovery import Deployed
 from .emulator import REGION, Emulator, variables
+from .output.story import Story
 from .permissions import Decisions
 from .project import write_settings
 from .routes import Route, all_routes
-from .story import Story
 from .terminal import say
 
 
-class Watching:
+class WatchMode:
     def __init__(self, emulator: Emulator, local: Path, verbose: bool) -> None:
         self._emulator, self._local = emulator, local
         self._story, self._decisions = Story(emulator.journal, verbose), Decisions(emulator.permission_log)

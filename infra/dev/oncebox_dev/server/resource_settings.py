@@ -1,5 +1,4 @@
-"""Gives tables and topics the settings that MiniStack leaves out, and that deployment tools and `oncebox doctor` read. This runs in the
-emulator's process."""
+"""Gives tables and topics the settings that MiniStack leaves out, and that deployment tools and `oncebox doctor` read."""
 
 import functools
 from typing import Any

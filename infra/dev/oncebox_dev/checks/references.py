@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from yaml import MappingNode, Node, ScalarNode, SequenceNode
 
-from .clients import Json
+from ..clients import Json
 
 SAM = "AWS::Serverless-2016-10-31"
 VARIABLE = re.compile(r"\$\{([^!}][^}]*)\}")

@@ -4,9 +4,9 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from .clients import Json
-from .emulator import ACCOUNT, REGION
-from .scalars import as_text
+from ..clients import Json
+from ..emulator import ACCOUNT, REGION
+from ..scalars import as_text
 
 # The pieces of a text. Each is known text, or an expression that only the deployment can compute.
 Parts = list[Any]

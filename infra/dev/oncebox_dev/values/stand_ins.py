@@ -8,10 +8,10 @@ from typing import Any
 import boto3
 from botocore.exceptions import ClientError
 
-from .clients import Clients
-from .emulator import ACCESS_KEY_ID, REGION, SECRET_ACCESS_KEY
+from ..clients import Clients
+from ..emulator import ACCESS_KEY_ID, REGION, SECRET_ACCESS_KEY
+from ..scalars import as_text
 from .outside import EXPORT, SECRET, Need
-from .scalars import as_text
 
 NAME_LENGTH = 200  # of the 256 characters in a topic's name
 

@@ -1,4 +1,4 @@
-"""Makes the emulator check permissions as AWS does, and records every decision. This runs in the emulator's process.
+"""Makes the emulator check permissions as AWS does, and records every decision.
 
 With `AUTH=true`, MiniStack runs functions under their roles and evaluates IAM policies. Each wrapper here corrects one of its functions
 where it differs from AWS's documentation. They depend on the pinned version of MiniStack.
@@ -18,7 +18,7 @@ from ministack.core.lambda_runtime import execution_credentials
 from ministack.core.responses import request_scope
 from ministack.services import dynamodb, lambda_svc, sqs, sts
 
-from .emulator import ACCOUNT, OPERATOR, SECRET_ACCESS_KEY
+from ..emulator import ACCOUNT, OPERATOR, SECRET_ACCESS_KEY
 
 Json = dict[str, Any]
 Original = Callable[..., Any]

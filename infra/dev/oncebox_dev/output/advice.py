@@ -4,10 +4,11 @@ import json
 import re
 from collections.abc import Iterable, Iterator
 
-from .clients import Json
-from .template import Template
+from ..clients import Json
+from ..template import Template
 
-DENIAL = re.compile(r"(denied: (\S+) has no permission for (\S+) on (\S+)); (.*?)(?:, for the keys (\[.*\]))?")  # as `iam.py` writes it
+# As `server/iam.py` writes it.
+DENIAL = re.compile(r"(denied: (\S+) has no permission for (\S+) on (\S+)); (.*?)(?:, for the keys (\[.*\]))?")
 KINDS = ("::Function", "::Table", "::Queue", "::Topic")  # a log group or a policy can have the name of one of these
 OF_SERVICE = {"sns.amazonaws.com": "SenderTopics", "s3.amazonaws.com": "SenderBuckets", "events.amazonaws.com": "SenderRules"}
 OF_ROUTE = {"sns:Publish": "RouteTopics", "sqs:SendMessage": "RouteQueues", "events:PutEvents": "RouteBuses"}

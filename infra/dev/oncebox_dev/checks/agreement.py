@@ -8,8 +8,8 @@ from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from .clients import Clients, Json, invoke
-from .stack import Names
+from ..clients import Clients, Json, invoke
+from ..stack import Names
 
 REQUEST = {"Records": [], "list_handlers": True}
 FILTERING = ({"Service": "sns.amazonaws.com"}, {"Service": "events.amazonaws.com"})

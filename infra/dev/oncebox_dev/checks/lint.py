@@ -6,15 +6,15 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from .files import NotUtf8
+from ..files import NotUtf8
+from ..template import Template
+from ..terminal import say, shortened
 from .public_urls import closed_urls
 from .references import broken_references
-from .template import Template
-from .terminal import say, shortened
 
-HERE = Path(__file__).resolve().parent
+PACKAGE = Path(__file__).resolve().parents[1]
 # The package has a copy of the rules, and a clone has them beside it.
-RULES = (HERE / "rules", HERE.parents[1] / "check")
+RULES = (PACKAGE / "rules", PACKAGE.parents[1] / "check")
 # Mistakes in the syntax, in dependencies and in the parameters of nested stacks. With other findings, the project can still run.
 FATAL = ("E0000", "E3004", "E3005", "E9127", "E9138")
 ERROR = re.compile(r":\d+: E\d+ ")  # in a finding, which can also be a warning

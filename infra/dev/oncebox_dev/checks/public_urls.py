@@ -4,7 +4,7 @@ import json
 import re
 from collections.abc import Iterator
 
-from .template import Template
+from ..template import Template
 
 ACTIONS = ("lambda:InvokeFunctionUrl", "lambda:InvokeFunction")  # AWS needs both
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any
 
-from .clients import Json
-from .terminal import shortened
+from ..clients import Json
+from ..terminal import shortened
 
 VALUE_LENGTH, ID_LENGTH, ID_TAIL = 32, 24, 6
 # What `Change`, `Insert` and `Upsert` keep in an item.

@@ -1,5 +1,5 @@
 """What the emulator does only for `oncebox-dev`: it delivers every message twice, replaces code without ending an invocation, and fires
-timers when they are due. This runs in the emulator's process."""
+timers when they are due."""
 
 import contextvars
 import copy
@@ -14,8 +14,8 @@ from ministack.core import iam_evaluator, lambda_runtime
 from ministack.core.responses import request_scope
 from ministack.services import dynamodb, lambda_svc, sqs
 
+from ..discovery import CONSUMER_TABLES, TABLES
 from . import iam, journal, updates
-from .discovery import CONSUMER_TABLES, TABLES
 from .journal import Json, Original, settings, wrap
 
 LOOK_SECONDS = 0.1

@@ -17,7 +17,7 @@ SOURCES = (".rs", ".toml", ".lock", ".yaml")
 CHANGES = ("created", "modified", "moved", "deleted")  # a compiler only opens and closes files
 
 
-class Watcher(FileSystemEventHandler):
+class SavedFiles(FileSystemEventHandler):
     def __init__(self) -> None:
         self._observer = Observer()
         self._saves: queue.SimpleQueue[None] = queue.SimpleQueue()

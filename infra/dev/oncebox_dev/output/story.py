@@ -14,12 +14,12 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from ..clients import Json
+from ..stack import Names
+from ..terminal import printable, say, shortened
+from ..values.parameters import masked
 from .advice import Advice
 from .changes import Change, as_json, duration, short_id
-from .clients import Json
-from .parameters import masked
-from .stack import Names
-from .terminal import printable, say, shortened
 
 LINE_LENGTH, ERROR_LENGTH = 200, 300
 LIBRARIES = ("oncebox", "aws_", "lambda_", "hyper", "h2", "reqwest", "rustls", "tower")

@@ -1,4 +1,4 @@
-"""Notices that another tool has deployed something, and tells the watching runner. This runs in the emulator's process.
+"""Notices that another tool has deployed something, and tells the watching runner.
 
 Looking at MiniStack's memory costs far less than asking its API, which the runner therefore does only after a change.
 """

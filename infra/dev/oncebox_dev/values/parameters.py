@@ -9,13 +9,13 @@ from contextlib import contextmanager
 
 from botocore.exceptions import ClientError
 
-from .clients import Clients
-from .emulator import ARCHITECTURE
+from ..clients import Clients
+from ..emulator import ARCHITECTURE
+from ..permissions import OPERATOR_ROLE_ARN
+from ..template import Template
+from ..terminal import say
 from .outside import SECRET, SECURE_PARAMETER, Need, Substitution
-from .permissions import OPERATOR_ROLE_ARN
 from .stand_ins import create_topic, deployed_value
-from .template import Template
-from .terminal import say
 
 WORD = r"\w+"  # the name of a parameter
 ANY_NAME = r"[\w/][\w/.:@+-]*"  # also that of an export, a parameter of SSM, or a secret

@@ -1,4 +1,4 @@
-"""Creates the routes of an HTTP API from its OpenAPI `Body`, which SAM writes for `Events`. This runs in the emulator's process.
+"""Creates the routes of an HTTP API from its OpenAPI `Body`, which SAM writes for `Events`.
 
 MiniStack ignores that property. Of the authorizers, only IAM is applied, because the others need a token from another server.
 """

@@ -1,4 +1,4 @@
-"""Explains a request that DynamoDB has refused for its keys. This runs in the emulator's process.
+"""Explains a request that DynamoDB has refused for its keys.
 
 DynamoDB's message names neither the table nor the keys, and a function has no permission to look them up. The explanation therefore goes
 into the journal. It never has the values of the keys.

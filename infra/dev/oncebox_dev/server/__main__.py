@@ -1,0 +1,24 @@
+"""The emulator's process, which `Emulator` starts and configures."""
+
+import os
+from pathlib import Path
+
+from ministack.app import main
+
+from . import corrections, deployments, development, dynamodb_writes, iam, metrics, openapi, resource_settings, wrong_keys
+
+if __name__ == "__main__":
+    iam.install()
+    metrics.install()
+    dynamodb_writes.install()
+    corrections.install()
+    openapi.install()
+    resource_settings.install()
+    if os.environ.get("JOURNAL"):
+        development.install()
+        wrong_keys.install()
+    if file := os.environ.get("DEPLOYMENTS"):
+        deployments.install(Path(file))
+    if longest := os.environ.get("LONGEST_RETRY_DELAY"):
+        corrections.limit_retry_delays(int(longest))
+    main()

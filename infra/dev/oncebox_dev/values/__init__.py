@@ -1,0 +1,1 @@
+"""Gives a template the values of its parameters, imports and secrets."""
