@@ -5,7 +5,7 @@ from pathlib import Path
 
 from ministack.app import main
 
-from . import corrections, deployments, development, dynamodb_writes, iam, metrics, openapi, resource_settings, wrong_keys
+from . import corrections, deployments, development, dynamodb_writes, iam, metrics, openapi, resource_settings, sns_filters, wrong_keys
 
 if __name__ == "__main__":
     iam.install()
@@ -14,6 +14,7 @@ if __name__ == "__main__":
     corrections.install()
     openapi.install()
     resource_settings.install()
+    sns_filters.install()
     if os.environ.get("JOURNAL"):
         development.install()
         wrong_keys.install()
