@@ -90,6 +90,23 @@ class Project(unittest.TestCase):
                 self.assertEqual("the value of OperatorRoleName includes #" in output.getvalue(), is_warned)
                 self.assertNotIn("hunter2", output.getvalue())
 
+    def test_a_separator_gets_a_warning_without_the_value(self):
+        warned = ("hunter2, ", "hunter2,", "hunter2 ; ", '"hunter2", ', "hunter2,\n")
+        for text in (*warned, '"hunter2," ', "hunter2,b ", "hunter2, b ", "hunter2,hyper=warn "):
+            with self.subTest(text), contextlib.redirect_stdout(io.StringIO()) as output:
+                Overrides([f"OperatorRoleName={text}Architecture=arm64"]).check(Template.read(self.file))
+                self.assertEqual("only spaces separate PARAMETERS, so the value of OperatorRoleName" in output.getvalue(), text in warned)
+                self.assertNotIn("hunter2", output.getvalue())
+
+    def test_a_mistake_does_not_join_two_quoted_values_silently(self):
+        for between, cause in ((", ", "a comma"), (",", "a comma"), (" # why\n", "no comments")):
+            with self.subTest(between), contextlib.redirect_stdout(io.StringIO()) as output:
+                Overrides([f'OperatorRoleName="a"{between}Architecture="arm64"']).check(Template.read(self.file))
+                self.assertIn(cause, output.getvalue())
+
+    def test_a_leading_comment_is_refused_with_its_cause(self):
+        self.assertRaisesRegex(RuntimeError, "has no comments", Overrides, ["\n# local values\nA=1"])
+
     def test_only_the_name_of_a_parameter_ends_a_value_if_the_template_has_no_other_names(self):
         overrides = Overrides(["OperatorRoleName=info aws-config=warn"])
         overrides.check(Template.read(self.file))

@@ -23,6 +23,8 @@ NAME = rf"(?:ParameterKey=(?P<long>{ANY_NAME}),ParameterValue|(?P<short>{ANY_NAM
 # Without quotes, a value goes on to the next name, because a shell has removed the quotes of Name="a b".
 VALUE = r"""(?:(?P<quote>["'])(?P<quoted>(?:\\.|[^\\])*?)(?P=quote)|(?P<bare>(?:\\ |.)*?))"""
 COMMENT = re.compile(r"(?<!\\)\s#")
+SEPARATORS = {",": "a comma", ";": "a semicolon"}
+SEPARATOR_REMEDY = "replace it with a space, or quote the value"
 MASK = "****"
 OF_RUNNER = {"Architecture": ARCHITECTURE, "OperatorRoleArn": OPERATOR_ROLE_ARN}
 
@@ -36,18 +38,18 @@ class Overrides:
 
     def __init__(self, arguments: Iterable[str] = ()) -> None:
         self._arguments = list(arguments)
-        self.values, self._commented = _pairs(self._arguments, ANY_NAME)
+        self.values, self._bare = _pairs(self._arguments, ANY_NAME)
         self._looked_up: dict[str, str] = {}  # the parameters with a type of SSM
         self._secrets: set[str] = set()
         self._stand_ins: set[Need] = set()  # which were announced
 
     def check(self, template: Template, stack: str | None = None) -> None:
-        """Refuses an unknown name, and warns of a comment."""
+        """Refuses an unknown name, and warns of a value that is probably not meant as it is written."""
         # One value can be a part of another's name, as the imported ARN of a secret is.
         search = Substitution(lambda need: self.values.get(need.name, need))
         search.apply(copy.deepcopy(template), OF_RUNNER | self.values, stack)
         if not search.needs:  # then only a parameter's name can end a value, and Filter=info aws-config=warn is one value
-            self.values, self._commented = _pairs(self._arguments, WORD)
+            self.values, self._bare = _pairs(self._arguments, WORD)
         declared = [*template.parameters, *(need.name for need in search.needs)]
         if unknown := [name for name in self.values if name not in declared]:
             if not all(self.values[name].strip("=") for name in unknown):  # such as the token in Auth=Basic YQ==
@@ -56,8 +58,7 @@ class Overrides:
                 f"{template.path} has no parameter {', '.join(unknown)}; correct PARAMETERS (--parameter-overrides), "
                 f"or add it to the template's Parameters: {self._without_secrets(', '.join(declared), template) or 'none'}"
             )
-        for name in self._commented:
-            say(f"warning: PARAMETERS has no comments, so the value of {name} includes # and what follows; remove that, or quote the value")
+        say(*(warning for name, text in self._bare.items() for warning in _warnings(name, text, declared)))
         if not search.needs:  # or else `supply` names all missing values together
             self.of(template)
 
@@ -125,21 +126,31 @@ class Overrides:
             raise RuntimeError(self.masked(str(error))) from None
 
 
-def _pairs(arguments: list[str], next_name: str) -> tuple[dict[str, str], list[str]]:
-    """Returns the values by their names, and the names of those that seem to end in a comment."""
+def _pairs(arguments: list[str], next_name: str) -> tuple[dict[str, str], dict[str, str]]:
+    """Returns the values by their names, and what each has outside of quotes."""
     pattern = re.compile(rf"{NAME}{VALUE}(?:\s+(?={next_name}=)|\s*\Z)", re.DOTALL)
-    values, commented = {}, []
+    values, bare = {}, {}
     for argument in arguments:
         rest = argument.lstrip()
+        if rest.startswith("#"):
+            raise RuntimeError("PARAMETERS has no comments, but it begins with #; remove the comment")
         while rest:
             pair = pattern.match(rest)
             if not pair or pair["short"] in ("ParameterKey", "ParameterValue"):
                 raise RuntimeError("""the parameters cannot be read; write them like PARAMETERS='Name=value Other="two words"'""")
             name, quote, rest = pair["long"] or pair["short"], pair["quote"], rest[pair.end() :]
             values[name] = pair["quoted"].replace(f"\\{quote}", quote) if quote else pair["bare"].replace("\\ ", " ")
-            if COMMENT.search(pair["bare"] or ""):
-                commented.append(name)
-    return values, commented
+            # In A="x", B="y", the last quote ends the value of A. What follows the second quote is not meant to be in it.
+            bare[name] = "".join(re.split(rf"(?<!\\){quote}", pair["quoted"])[1::2]) if quote else pair["bare"]
+    return values, bare
+
+
+def _warnings(name: str, text: str, declared: list[str]) -> Iterator[str]:
+    """Checks the text outside of quotes. The value stays as it is, because a list or a secret can have each of these characters."""
+    if COMMENT.search(text):
+        yield f"warning: PARAMETERS has no comments, so the value of {name} includes # and what follows; remove that, or quote the value"
+    elif found := re.search(rf"([,;])\s*(?:\Z|(?:{'|'.join(map(re.escape, declared))})=)", text):
+        yield f"warning: only spaces separate PARAMETERS, so the value of {name} includes {SEPARATORS[found[1]]}; {SEPARATOR_REMEDY}"
 
 
 def masked(text: str, values: Iterable[str]) -> str:
