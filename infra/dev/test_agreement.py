@@ -2,7 +2,11 @@
 
 import unittest
 
-from oncebox_dev.checks.agreement import Filter, compare
+from oncebox_dev.checks.agreement import Filter, compare, unusable
+
+
+def of_types(conditions, is_own):
+    return Filter({"event_type": conditions} if conditions else {}, "MessageAttributes", is_own)
 
 
 def found(*filters, has_decoders=False, knows_senders=True):
@@ -12,19 +16,31 @@ def found(*filters, has_decoders=False, knows_senders=True):
 
 class Agreement(unittest.TestCase):
     def test_a_typo_is_named_from_both_sides(self):
-        self.assertEqual(found(Filter(["Paid", "Place"], True)), ["has a handler for Placed", "subscribes to Place"])
+        self.assertEqual(found(of_types(["Paid", "Place"], True)), ["has a handler for Placed", "subscribes to Place"])
         for condition in ({"prefix": "Pl"}, {"suffix": "ced"}, {"anything-but": "Paid"}, {"anything-but": ["Paid", "Viewed"]}):
-            self.assertEqual(found(Filter([condition], True)), ["has a handler for Paid"])
+            self.assertEqual(found(of_types([condition], True)), ["has a handler for Paid"])
 
     def test_filters_that_deliver_every_handler_have_no_warning(self):
         for conditions in (["Paid", "Placed", "Viewed"], [{"wildcard": "P*"}], None):
-            self.assertEqual(found(Filter(conditions, True)), [])
+            self.assertEqual(found(of_types(conditions, True)), [])
 
     def test_a_handler_can_be_for_another_sender(self):
-        own = Filter(["Placed"], True)
-        self.assertEqual(found(own, Filter(["Paid"], False), has_decoders=True), [])
-        self.assertEqual(found(own, Filter(["payment.succeeded"], False), has_decoders=True), [])
+        own = of_types(["Placed"], True)
+        self.assertEqual(found(own, of_types(["Paid"], False), has_decoders=True), [])
+        self.assertEqual(found(own, of_types(["payment.succeeded"], False), has_decoders=True), [])
         self.assertEqual(found(own, has_decoders=True), [])
         self.assertEqual(found(own, knows_senders=False), [])
-        typo = Filter(["Placed", "Payd"], False)
+        typo = of_types(["Placed", "Payd"], False)
         self.assertEqual(found(own, typo, has_decoders=True), ["has a handler for Paid", "subscribes to Payd"])
+
+    def test_a_wrong_key_is_named_where_an_outbox_publishes(self):
+        for is_own, is_imported, reads_only_outboxes, count in (
+            (True, False, False, 1),
+            (False, True, True, 1),
+            (False, True, False, 0),
+            (False, False, True, 0),
+        ):
+            filters = [Filter({"type": ["Placed"]}, "MessageAttributes", is_own, is_imported)]
+            warnings = list(unusable(filters, reads_only_outboxes))
+            self.assertEqual([each.partition("; ")[2] for each in warnings], ['use the key "event_type"'] * count)
+            self.assertEqual(list(unusable(filters, reads_only_outboxes, printed=" ".join(warnings))), [])

@@ -64,6 +64,8 @@ while response := call("GET", "next"):
         print(VERSION, "got", body, "in delivery", record["attributes"]["ApproximateReceiveCount"], flush=True)
         failures += [{"itemIdentifier": record["messageId"]}] * (body == f"fails in {VERSION}")
     answer = {"statusCode": 200, "body": VERSION, "batchItemFailures": failures}
+    if "list_handlers" in event and "HANDLER" in os.environ:
+        answer = {"handlers": [os.environ["HANDLER"]], "ignored": [], "has_decoders": False}
     if "log_secret" in event:
         print("the secret is", os.environ["SECRET"], flush=True)
         answer["body"] = os.environ["SECRET"]

@@ -245,8 +245,10 @@ class Subscriber(Running):
 
     @classmethod
     def build(cls, version):
-        (cls.folder / ".built").write_text(f"#!/usr/bin/env python-of-test\nVERSION = {version!r}\n{FUNCTION}")
-        (cls.folder / ".built").replace(cls.folder / "built/book-order")
+        for binary in re.findall(r"Binary: ([\w-]+)", cls.template):
+            own = version if binary == "book-order" else "unchanged"
+            (cls.folder / ".built").write_text(f"#!/usr/bin/env python-of-test\nVERSION = {own!r}\n{FUNCTION}")
+            (cls.folder / ".built").replace(cls.folder / "built" / binary)
 
     def send(self, text):
         self.assertEqual(self.run_command("--send", "book-order", "-", text=text).returncode, 0)

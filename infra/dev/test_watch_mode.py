@@ -80,9 +80,9 @@ class Watched(Running):
             archive.writestr(zipfile.ZipInfo("bootstrap"), f"#!{sys.executable}\nVERSION = {version!r}\n{FUNCTION}")
         return content.getvalue()
 
-    def deploy(self, stack, settings, version="one", actions="sqs:*", apply=operations.create):
+    def deploy(self, stack, settings, version="one", actions="sqs:*", apply=operations.create, **more):
         bucket = self.aws["s3"].meta.region_name
-        template = {"Resources": resources(stack, bucket, put(self.aws, bucket, self.package(version)), settings, actions)}
+        template = {"Resources": resources(stack, bucket, put(self.aws, bucket, self.package(version)), settings, actions) | more}
         apply(self.aws, stack, TemplateBody=json.dumps(template), Capabilities=CAPABILITIES)
 
     def client(self, service):
@@ -153,6 +153,28 @@ class Watched(Running):
         self.deploy("mail", settings, "two", apply=operations.update)
         self.eventually(lambda: "Reloaded mail." in self.log.read_text())
         self.printed("two got fails in one")
+
+    def test_handlers_and_filters_are_compared_after_each_deployment(self):
+        topic = self.aws["sns"].create_topic(Name="orders")["TopicArn"]
+        own = {"CONSUMER_NAME": "typo", "QUARANTINE_TABLE": "any", "HANDLER": "Placed", "ROUTES": json.dumps({"*": [topic]})}
+        subscription = {"TopicArn": topic, "Protocol": "sqs", "Endpoint": {"Fn::GetAtt": ["Queue", "Arn"]}}
+        typo = {"Type": "AWS::SNS::Subscription", "Properties": subscription | {"FilterPolicy": {"event_type": ["Place"]}}}
+        for version, apply in (("one", operations.create), ("two", operations.update)):
+            self.deploy("typo", CONSUMER | own, version, apply=apply, Subscription=typo)
+            self.printed("\nwarning: typo has a handler for Placed, but no .*\nwarning: typo subscribes to Place,")
+
+        # Terraform changes a filter without a stack.
+        arn = self.aws["sns"].list_subscriptions_by_topic(TopicArn=topic)["Subscriptions"][0]["SubscriptionArn"]
+        self.addCleanup(self.aws["sns"].unsubscribe, SubscriptionArn=arn)
+        for policy, warning in (('{"type": ["Placed"]}', 'use the key "event_type"'), ('{"event_type": "Placed"}', "that SNS refuses")):
+            self.aws["sns"].set_subscription_attributes(SubscriptionArn=arn, AttributeName="FilterPolicy", AttributeValue=policy)
+            self.printed(f"warning: typo .*{warning}")
+
+    def test_the_reloads_of_a_router_that_only_reads_are_reported(self):
+        for version, apply, report in (("one", operations.create, "Found"), ("two", operations.update, "Reloaded")):
+            self.deploy("reader", {"ACCOUNTS_TABLE": {"Ref": "Table"}}, version, apply=apply)
+            self.printed(f"{report} function.")  # without the name of its service
+        self.assertIn("ACCOUNTS_TABLE=", (self.folder / ".local/function.env").read_text())
 
     def test_the_address_of_a_later_api_is_printed_and_answers(self):
         self.deploy("web", {})

@@ -21,10 +21,16 @@ class Function:
     settings: dict[str, str]
     code: str  # its checksum
     sources: list[str]  # the ARNs of the queues and streams that it reads
+    runtime: str = ""
 
     @property
     def uses_oncebox(self) -> bool:
         return not TABLES.isdisjoint(self.settings)
+
+    @property
+    def may_be_reader(self) -> bool:
+        """A router that only reads has no setting of oncebox. It is a binary with a table of its own."""
+        return self.runtime.startswith("provided") and any(name.endswith("_TABLE") for name in self.settings)
 
     @property
     def fires_timers(self) -> bool:
@@ -42,7 +48,7 @@ class Function:
     def job(self) -> str:
         """Its name within its service, which another service or stage can use too."""
         if not self.uses_oncebox:
-            return self.name
+            return self.name.removeprefix(f"{self.system}-") if self.may_be_reader else self.name
         if self.fires_timers:
             return "outbox-timers"
         publisher = re.search("-(relay|sweeper)$", self.name)
@@ -70,7 +76,8 @@ class Deployed:
             name = each["FunctionName"]
             # After the name, the ARN can have an alias.
             sources = [mapping.get("EventSourceArn", "") for mapping in mappings if mapping["FunctionArn"].split(":")[6] == name]
-            functions.append(Function(name, each.get("Environment", {}).get("Variables", {}), each.get("CodeSha256", ""), sources))
+            settings = each.get("Environment", {}).get("Variables", {})
+            functions.append(Function(name, settings, each.get("CodeSha256", ""), sources, each.get("Runtime", "")))
         return cls(functions)
 
     def short_names(self) -> dict[str, str]:

@@ -173,8 +173,8 @@ class Project:
 
     def _compare_handlers(self) -> None:
         """Asks in the background, because the functions have to start first."""
-        names, places = self.names, self._template.places()
-        threading.Thread(target=lambda: say(*disagreements(self._aws, names, places)), daemon=True).start()
+        functions, places, printed = self.names.functions, self._template.places(), self._file.findings
+        threading.Thread(target=lambda: say(*disagreements(self._aws, functions, places, printed)), daemon=True).start()
 
     def _restart_all(self) -> None:
         for binary in itertools.chain(*self._template.binaries()):

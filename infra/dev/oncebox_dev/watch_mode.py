@@ -1,12 +1,14 @@
 """`--watch`: reports what CDK, Terraform or another tool deploys to the emulator, and what then happens there."""
 
 import json
+import threading
 from contextlib import suppress
 from pathlib import Path
 
 from botocore.exceptions import ClientError
 
 from . import running
+from .checks.agreement import disagreements
 from .clients import clients
 from .discovery import Deployed
 from .emulator import REGION, Emulator, variables
@@ -15,6 +17,9 @@ from .permissions import Decisions
 from .project import write_settings
 from .routes import Route, all_routes
 from .terminal import say
+
+# Handlers and filters differ in the middle of a deployment, and Terraform does not tell the emulator when it has finished.
+QUIET_SECONDS = 2
 
 
 class WatchMode:
@@ -26,6 +31,7 @@ class WatchMode:
         self._files: set[Path] = set()
         self._routes: list[Route] = []
         self._unwatched: set[str] = set()  # the Regions that have had their warning
+        self._comparison: threading.Timer | None = None
         self._select(REGION)
 
     def _select(self, region: str) -> None:
@@ -36,12 +42,24 @@ class WatchMode:
 
     def print_news(self) -> None:
         if (deployment := self._emulator.deployments.read_text()) != self._deployment:
-            self._follow_region(json.loads(deployment)["regions"])
+            report = json.loads(deployment)
+            self._follow_region(report["regions"])
             with suppress(ClientError):  # the deployment has removed something meanwhile, so the next call looks again
-                self._follow(Deployed.read(self._aws))
+                self._follow(deployed := Deployed.read(self._aws))
+                self._compare_handlers(deployed, report["is_deploying"])
                 self._deployment = deployment
         say(*self._decisions.read())
         self._story.print_news()
+
+    def _compare_handlers(self, deployed: Deployed, is_deploying: bool) -> None:
+        """Asks in the background, unless the deployment goes on."""
+        if self._comparison:
+            self._comparison.cancel()
+        if not is_deploying:
+            consumers = {short: each.name for short, each in deployed.functions.items() if each.uses_oncebox and each.queues}
+            self._comparison = threading.Timer(QUIET_SECONDS, lambda: say(*disagreements(self._aws, consumers, {})))
+            self._comparison.daemon = True
+            self._comparison.start()
 
     def _follow_region(self, regions: list[str]) -> None:
         """Stays in one Region for as long as it has functions."""
@@ -55,8 +73,9 @@ class WatchMode:
 
     def _follow(self, deployed: Deployed) -> None:
         routes = list(all_routes(self._aws, {short: each.name for short, each in deployed.functions.items()}))
-        own = {short: each for short, each in deployed.functions.items() if each.uses_oncebox}
-        self._story.named(deployed.short_names(), dict.fromkeys(own, ""))
+        own = {short: each for short, each in deployed.functions.items() if each.uses_oncebox or each.may_be_reader}
+        # A reader can have only its generated name, which would widen every line.
+        self._story.named(deployed.short_names(), {short: "" for short, each in own.items() if each.uses_oncebox or short != each.name})
         self._decisions.denials.clear()
 
         files = {write_settings(self._local, short, each.settings, self._emulator.endpoint, self._region) for short, each in own.items()}

@@ -29,6 +29,7 @@ class TemplateFile:
         self._path = path
         self._contents: dict[Path, bytes | None] = {path: None}
         self._is_valid = False
+        self.findings: list[str] = []  # of the last template that can be deployed
 
     @property
     def files(self) -> list[Path]:
@@ -66,8 +67,13 @@ class TemplateFile:
             raise RuntimeError(f"cfn-lint cannot read {self._path}; remove any section without entries, such as Parameters") from error
         _refuse(fatal + others if is_strict and any(ERROR.search(each) for each in others) else fatal)
         say(*others, *(warning for each in parts for warning in closed_urls(each)))
-        self._is_valid = True
+        self._is_valid, self.findings = True, others
         return template
+
+
+def find_rules() -> None:
+    """Makes the package `oncebox_lint` importable."""
+    sys.path.extend([str(folder) for folder in RULES if str(folder) not in sys.path])
 
 
 def _refuse(findings: list[str]) -> None:
@@ -81,7 +87,7 @@ def _lint(file: Path) -> tuple[list[str], list[str]]:
     # Imported here, because that takes a second, which the commands for a running project need not wait.
     from cfnlint.api import lint_file
 
-    sys.path.extend([str(folder) for folder in RULES if str(folder) not in sys.path])
+    find_rules()
     fatal: list[str] = []
     others: list[str] = []
     for match in sorted(lint_file(file, {"append_rules": ["oncebox_lint"]}), key=lambda each: each.linenumber):

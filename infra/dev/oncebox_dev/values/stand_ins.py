@@ -13,6 +13,7 @@ from ..emulator import ACCESS_KEY_ID, REGION, SECRET_ACCESS_KEY
 from ..scalars import as_text
 from .outside import EXPORT, SECRET, Need
 
+PREFIX = "stand-in-"
 NAME_LENGTH = 200  # of the 256 characters in a topic's name
 
 
@@ -30,7 +31,7 @@ def deployed_value(aws: Clients, need: Need) -> str | Need | None:
 
 def create_topic(aws: Clients, need: Need) -> str:
     """Returns the ARN of the stand-in, which can exist already."""
-    name = "stand-in-" + re.sub(r"[^A-Za-z0-9_]+", "-", need.name).strip("-")[:NAME_LENGTH]
+    name = PREFIX + re.sub(r"[^A-Za-z0-9_]+", "-", need.name).strip("-")[:NAME_LENGTH]
     if "fifo" in name.lower():
         return str(aws["sns"].create_topic(Name=f"{name}.fifo", Attributes={"FifoTopic": "true"})["TopicArn"])
     return str(aws["sns"].create_topic(Name=name)["TopicArn"])
