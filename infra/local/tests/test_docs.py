@@ -39,6 +39,13 @@ class Docs(unittest.TestCase):
             for target in re.findall(r"(?:^|`)(?:[A-Z-]+=\S+ )*make ([a-z0-9-]+)", text, re.MULTILINE):
                 self.assertIn(target, targets, page.name)
 
+    def test_each_sam_deploy_has_its_stack_as_s3_prefix(self):
+        text = "".join(page.read_text() for page in PAGES).replace("\\\n", " ")
+        commands = re.findall(r"sam deploy [^`\n]*--stack-name [^`\n]*", text)
+        self.assertTrue(commands)
+        for command in commands:
+            self.assertEqual(re.findall(r"--s3-prefix (\S+)", command), re.findall(r"--stack-name (\S+)", command), command)
+
     def test_python_in_the_pages_is_part_of_an_example(self):
         examples = "".join(file.read_text() for file in (ROOT / "examples" / "python").glob("*.py"))
         for page in PAGES:
