@@ -91,7 +91,8 @@ resource "aws_sqs_queue" "dlq" {
 }
 
 resource "aws_sns_topic_subscription" "this" {
-  count = var.subscribe ? 1 : 0
+  # With `fifo_only`, the queue's policy still admits this topic, as in consumer.yaml. `oncebox doctor` then expects no subscription.
+  count = var.subscribe && !(local.is_fifo && var.fifo_only) ? 1 : 0
 
   topic_arn            = local.standard_topic_arn
   protocol             = "sqs"

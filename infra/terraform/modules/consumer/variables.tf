@@ -88,6 +88,13 @@ variable "subscribe" {
   }
 }
 
+variable "fifo_only" {
+  description = "Set it for another service's FIFO topic that has no standard topic of the same name, as with CDK. By default, the consumer subscribes to both, so that it misses no event during a switch to FIFO. It has no effect on a standard topic."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
 variable "senders" {
   description = "The ARNs of the roles that can send to the queue, besides the topic and the `senders` of the outbox."
   type        = list(string)
