@@ -87,6 +87,8 @@ def next_second():
 class Service:
     """A stack from the starter, and the role of its operator, which has `ReadOnlyAccess` and what the stack grants."""
 
+    binaries = Functions(BUILT, LOCAL / "package")
+
     def __init__(self, emulator, name, template, **parameters):
         self.emulator, self.name, self.aws = emulator, name, clients(emulator.endpoint)
         self.folder = emulator.folder / name
@@ -105,7 +107,7 @@ class Service:
         template.body["Resources"]["AccountsTable"]["Properties"]["StreamSpecification"] = {"StreamViewType": "NEW_IMAGE"}
         parameters |= {"Architecture": ARCHITECTURE, "OperatorRoleArn": self.role_arn, "OperatorRoleName": self.role}
         next_second()
-        self.names = operation(self.aws, self.name, template, Functions(BUILT, LOCAL / "package"), parameters)
+        self.names = operation(self.aws, self.name, template, self.binaries, parameters)
         stack.correct(self.aws, self.names)
         next_second()
 
