@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aws_sdk_cloudwatch::types::Dimension;
 use aws_sdk_sns::operation::get_topic_attributes::GetTopicAttributesError;
 
+use super::address::Address;
 use super::aws::Aws;
 use super::system::System;
 use super::topics::confirmed_subscriptions;
@@ -62,7 +63,7 @@ pub(super) async fn read(aws: &Aws) -> Result<BTreeSet<Alarm>, Failure> {
 /// Reads the topics of this account among the actions of alarms.
 pub(super) async fn topics(aws: &Aws, system: &System, actions: BTreeSet<String>) -> BTreeMap<String, AlarmTopic> {
     let mut topics = BTreeMap::new();
-    for arn in actions.into_iter().filter(|arn| arn.contains(":sns:") && !system.is_foreign(arn)) {
+    for arn in actions.into_iter().filter(|arn| arn.is_topic() && !system.is_foreign(arn)) {
         if let Some(topic) = aws.gaps.note_detail(topic(aws, &arn).await) {
             topics.insert(arn, topic);
         }

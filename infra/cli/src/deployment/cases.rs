@@ -7,6 +7,7 @@ use oncebox::operations::{EntryKey, Quarantine, Summary};
 use oncebox::outbox::Destination;
 use serde::{Deserialize, Serialize};
 
+use super::address::Address;
 use super::aws::Aws;
 use super::occupied::Partitions;
 use super::reader::Reader;
@@ -43,7 +44,7 @@ impl Case {
             reason: summary.reason.map(|reason| reason.to_string()).unwrap_or_default(),
             first_failed_at: summary.first_failed_at,
             last_failed_at: summary.last_failed_at,
-            is_fifo: summary.received_from.ends_with(".fifo") || is_fifo_outbox(system, &summary.received_from),
+            is_fifo: summary.received_from.is_fifo() || is_fifo_outbox(system, &summary.received_from),
         }
     }
 
@@ -55,7 +56,7 @@ impl Case {
 /// Returns whether an outbox table has events for a FIFO destination.
 fn is_fifo_outbox(system: &System, source: &str) -> bool {
     // Queues are by far more frequent, and parsing the routes takes time.
-    !source.starts_with("arn:") && system.routes(source).all().any(Destination::is_fifo)
+    !source.is_arn() && system.routes(source).all().any(Destination::is_fifo)
 }
 
 /// Returns the shortest id that finds the message again: the event's id, source and id, or the id of the SQS message.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::address::Address;
 use super::connections::Connections;
 use super::queue;
 use super::system::{Function, System};
@@ -43,7 +44,7 @@ pub(crate) fn of(system: &System, connections: &Connections) -> Vec<Channel> {
             continue;
         }
 
-        let arn = address.starts_with("arn:").then(|| address.to_owned());
+        let arn = address.is_arn().then(|| address.to_owned());
         let channel = channels.entry(arn.clone()).or_insert_with(|| Channel { arn, ..Channel::default() });
         channel.outboxes.extend(outbox.map(|outbox| outbox.table.clone()));
         channel.queues.extend(queues.into_iter().map(|arn| queue::name(arn).to_owned()));

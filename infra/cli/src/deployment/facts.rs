@@ -5,6 +5,7 @@ use aws_sdk_dynamodb::types::{KeySchemaElement, ScalarAttributeType, TableDescri
 use futures::stream::{self, StreamExt, TryStreamExt};
 use serde_json::Value;
 
+use super::address::Address;
 use super::alarms::{self, Alarm, AlarmTopic};
 use super::aws::Aws;
 use super::connections::{Broken, Connections};
@@ -151,7 +152,7 @@ async fn queues(aws: &Aws, system: &System) -> Result<BTreeMap<String, Queue>, F
     let sources = system.consumers().flat_map(Function::queues).map(|mapping| &mapping.source);
     let mappings = system.functions.iter().flat_map(|function| &function.mappings);
     let failures = mappings.filter_map(|mapping| mapping.failure_destination.as_ref());
-    let failures = failures.filter(|arn| arn.contains(":sqs:"));
+    let failures = failures.filter(|arn| arn.is_queue());
     let mut queues = read(sources.chain(failures).cloned().collect()).await?;
     queues.extend(read(queues.iter().filter_map(|queue| queue.dead_letters.clone()).collect()).await?);
     Ok(queues.into_iter().map(|queue| (queue.arn.clone(), queue)).collect())

@@ -6,6 +6,7 @@ use aws_sdk_cloudwatch::primitives::DateTime;
 use aws_sdk_cloudwatch::types::{self, Dimension, MetricDataQuery, MetricStat, StatusCode};
 use oncebox::outbox::{Destination, Routes};
 
+use super::address::Address;
 use super::aws::Aws;
 use super::queue;
 use super::system::{Function, System};
@@ -165,8 +166,7 @@ fn queries<'a>(system: &'a System, outboxes: &'a [(&str, Routes)]) -> Vec<Query<
     let mut queries = Vec::new();
     for (outbox, routes) in outboxes {
         let Some(namespace) = system.relays(outbox).next().map(Function::namespace) else { continue };
-        let topics: BTreeSet<&str> =
-            routes.all().map(Destination::address).filter(|to| to.starts_with("arn:")).collect();
+        let topics: BTreeSet<&str> = routes.all().map(Destination::address).filter(|to| to.is_arn()).collect();
         for of in topics {
             queries.extend([Metric::Accepted, Metric::NotAccepted].map(|metric| Query {
                 metric,
@@ -196,7 +196,7 @@ fn queries<'a>(system: &'a System, outboxes: &'a [(&str, Routes)]) -> Vec<Query<
         };
         queries.extend(metrics.iter().map(|&metric| Query { metric, of, namespace, dimension: Some(dimension) }));
         let of_lambda = |metric| Query { metric, of, namespace: "AWS/Lambda", dimension: Some(["FunctionName", of]) };
-        if function.mappings.iter().any(|mapping| mapping.source.contains(":dynamodb:")) {
+        if function.mappings.iter().any(|mapping| mapping.source.is_stream()) {
             queries.push(of_lambda(Metric::StreamLag));
         }
         if !function.is_publisher() {

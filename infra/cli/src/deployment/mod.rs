@@ -2,6 +2,7 @@
 //!
 //! [`discovery`] finds the functions, from whose settings everything else follows.
 
+pub(crate) mod address;
 pub(crate) mod alarms;
 pub(crate) mod audit;
 pub(crate) mod aws;

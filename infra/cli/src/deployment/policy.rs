@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::address::Address;
+
 /// Returns whether a resource policy allows a service an action. Conditions other than the source's ARN are not evaluated.
 pub(crate) fn allows(policy: &Value, action: &str, service: &str, source: Option<&str>) -> bool {
     list(&policy["Statement"]).iter().any(|statement| {
@@ -69,7 +71,7 @@ pub(crate) fn admitted(policy: &Value) -> Vec<Option<String>> {
 
 /// Returns the ARNs of the rules that a queue's policy names in full.
 pub(crate) fn admitted_rules(policy: &Value) -> impl Iterator<Item = &str> {
-    allowing(policy).flat_map(sources).filter(|arn| arn.contains(":rule/") && !has_wildcard(arn))
+    allowing(policy).flat_map(sources).filter(|arn| arn.is_rule() && !has_wildcard(arn))
 }
 
 /// Returns the ARN of a rule's event bus, or `None` if this is no rule.

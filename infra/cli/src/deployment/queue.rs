@@ -5,6 +5,7 @@ use aws_sdk_sqs::operation::get_queue_url::GetQueueUrlError;
 use aws_sdk_sqs::types::QueueAttributeName;
 use serde_json::Value;
 
+use super::address::Address;
 use super::aws::Aws;
 use crate::failure::Failure;
 
@@ -93,7 +94,7 @@ impl Queue {
 /// Returns whether a route's address is the URL of the queue with this ARN. Only the hosts of AWS have the Region.
 pub(crate) fn is_at(arn: &str, address: &str) -> bool {
     let (mut arn, mut url) = (arn.rsplit(':'), address.rsplit('/'));
-    let has_same_name = address.starts_with("http") && arn.next() == url.next() && arn.next() == url.next();
+    let has_same_name = address.is_url() && arn.next() == url.next() && arn.next() == url.next();
     let (region, host) = (arn.next(), url.next().unwrap_or_default());
     has_same_name
         && (!host.contains(".amazonaws.")

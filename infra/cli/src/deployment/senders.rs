@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::address::Address;
 use super::aws::Aws;
 use super::connections::{Connections, Outbox};
 use super::subscriptions::{Subscription, Subscriptions};
@@ -19,7 +20,7 @@ pub(crate) struct Senders {
 impl Senders {
     /// Also adds the subscriptions of the senders without an outbox to the connections.
     pub(crate) async fn read(aws: &Aws, system: &System, connections: &mut Connections) -> Self {
-        let is_readable = |arn: &str| (arn.contains(":sns:") || arn.contains(":events:")) && !system.is_foreign(arn);
+        let is_readable = |arn: &str| (arn.is_topic() || arn.is_of_event_bridge()) && !system.is_foreign(arn);
         let mut others = BTreeSet::from_iter(system.consumers().flat_map(|consumer| connections.admitted(consumer)));
         others.retain(|arn| is_readable(arn) && !connections.own.tried.contains(arn));
         let unread = others.iter().map(String::as_str).filter(|arn| !connections.all.tried.contains(*arn)).collect();

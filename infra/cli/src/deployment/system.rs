@@ -9,6 +9,7 @@ use oncebox::operations::{AppliedEvent, Quarantine, Replay, StoredEvent, event_k
 use oncebox::outbox::Routes;
 use serde_json::Value;
 
+use super::address::Address;
 use super::aws::Aws;
 use super::scope::Scope;
 use crate::failure::Failure;
@@ -186,7 +187,7 @@ impl System {
     /// Returns whether a resource belongs to another account or Region, where the tool cannot read it.
     pub(crate) fn is_foreign(&self, arn: &str) -> bool {
         let is_other = |function: &Function| function.arn.split(':').skip(3).take(2).ne(arn.split(':').skip(3).take(2));
-        arn.starts_with("arn:") && self.functions.first().is_some_and(is_other)
+        arn.is_arn() && self.functions.first().is_some_and(is_other)
     }
 
     /// Returns the distinct values of a setting.
@@ -321,7 +322,7 @@ impl Function {
 
     /// Returns the mappings of queues.
     pub(crate) fn queues(&self) -> impl Iterator<Item = &Mapping> {
-        self.mappings.iter().filter(|mapping| mapping.source.contains(":sqs:"))
+        self.mappings.iter().filter(|mapping| mapping.source.is_queue())
     }
 
     /// Returns whether it reads the queue with this ARN.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use aws_sdk_eventbridge::types::RuleState;
 use oncebox::outbox::Destination;
 
+use super::address::Address;
 use super::aws::Aws;
 use super::subscriptions::Subscriptions;
 use super::system::System;
@@ -28,10 +29,10 @@ pub(super) async fn read(aws: &Aws, system: &System, subscriptions: &Subscriptio
     for outbox in system.values("OUTBOX_TABLE") {
         for arn in system.routes(outbox).all().map(Destination::address) {
             let is_missing = subscriptions.missing_topics.iter().any(|missing| missing == arn);
-            if !arn.starts_with("arn:") || is_missing || system.is_foreign(arn) || topics.contains_key(arn) {
+            if !arn.is_arn() || is_missing || system.is_foreign(arn) || topics.contains_key(arn) {
                 continue;
             }
-            let found = if arn.contains(":sns:") { topic(aws, arn).await } else { bus(aws, arn).await };
+            let found = if arn.is_topic() { topic(aws, arn).await } else { bus(aws, arn).await };
             topics.extend(aws.gaps.note_detail(found).map(|topic| (arn.to_owned(), topic)));
         }
     }
@@ -51,7 +52,7 @@ async fn topic(aws: &Aws, arn: &str) -> Result<Topic, Failure> {
 pub(super) async fn confirmed_subscriptions(aws: &Aws, topic: &str) -> Result<usize, Failure> {
     let listed = aws.sns.list_subscriptions_by_topic().topic_arn(topic).into_paginator().items().send();
     let listed = listed.try_collect().await.map_err(Failure::of(format!("read the topic {topic}")))?;
-    Ok(listed.iter().filter(|one| one.subscription_arn().is_some_and(|arn| arn.starts_with("arn:"))).count())
+    Ok(listed.iter().filter(|one| one.subscription_arn().is_some_and(|arn| arn.is_arn())).count())
 }
 
 async fn bus(aws: &Aws, arn: &str) -> Result<Topic, Failure> {

@@ -7,6 +7,7 @@ use oncebox::operations::check_receive_count;
 use serde_json::Value;
 
 use super::doctor::Doctor;
+use crate::deployment::address::Address;
 use crate::deployment::queue::{self, Queue};
 use crate::deployment::system::{Function, Mapping};
 use crate::shell::quoted;
@@ -80,7 +81,7 @@ impl Doctor<'_> {
                 "set ScalingConfig.MaximumConcurrency",
             );
         }
-        if mapping.source.ends_with(".fifo") && mapping.batch_size.is_some_and(|size| size < LARGEST_FIFO_BATCH) {
+        if mapping.source.is_fifo() && mapping.batch_size.is_some_and(|size| size < LARGEST_FIFO_BATCH) {
             self.report(
                 "fifo-batch-size",
                 name,

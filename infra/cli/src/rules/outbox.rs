@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::doctor::Doctor;
 use super::stream_filter::passes_inserts;
+use crate::deployment::address::Address;
 use crate::deployment::queue;
 use crate::deployment::system::Function;
 
@@ -82,7 +83,7 @@ impl Doctor<'_> {
         alarms.extend(sweepers.iter().map(|sweeper| ("BacklogAge", &*sweeper.name)));
         // A key that SNS cannot use blocks a queue and its dead-letter queue, so no other alarm notices it.
         let routes = system.routes(outbox);
-        let is_topic = |arn: &&String| arn.contains(":sns:") && routes.all().any(|to| to.address() == *arn);
+        let is_topic = |arn: &&String| arn.is_topic() && routes.all().any(|to| to.address() == *arn);
         let topics = self.facts.topics.keys().filter(is_topic);
         alarms.extend(topics.map(|arn| ("NumberOfNotificationsFailed", queue::name(arn))));
         self.check_alarms(outbox, &alarms);
@@ -136,7 +137,7 @@ impl Doctor<'_> {
 
     fn check_relay(&mut self, relay: &Function) {
         let name = relay.name.as_str();
-        for mapping in relay.mappings.iter().filter(|mapping| mapping.source.contains(":dynamodb:")) {
+        for mapping in relay.mappings.iter().filter(|mapping| mapping.source.is_stream()) {
             self.check_reports_failures(name, mapping);
             if matches!(mapping.state.as_str(), "Disabled" | "Disabling") {
                 self.report(
@@ -186,7 +187,7 @@ impl Doctor<'_> {
                 );
             }
             match &mapping.failure_destination {
-                Some(arn) if arn.contains(":sqs:") => drop(self.find_queue(arn)),
+                Some(arn) if arn.is_queue() => drop(self.find_queue(arn)),
                 None => self.report(
                     "stream-failures",
                     name,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use oncebox::outbox::{Destination, Routes};
 
 use super::doctor::Doctor;
+use crate::deployment::address::Address;
 use crate::deployment::policy::{allows, has_other_sender, sending_services};
 use crate::deployment::queue::{self, Queue};
 use crate::deployment::subscriptions::Subscription;
@@ -36,7 +37,7 @@ impl Doctor<'_> {
         let others = self.facts.senders.subscriptions.iter().filter(|one| one.queue == queue.arn);
         let own: Vec<_> = own.into_iter().chain(others.cloned()).collect();
         for subscription in &own {
-            if subscription.topic.ends_with(".fifo") != queue.arn.ends_with(".fifo") {
+            if subscription.topic.is_fifo() != queue.arn.is_fifo() {
                 self.report(
                     "fifo-queue",
                     queue.name(),

@@ -13,6 +13,7 @@ use tokio::sync::Mutex;
 use super::source::{Admission, Source};
 use super::{Forecast, Replay, Replayed};
 use crate::commands::events::selection;
+use crate::deployment::address::Address;
 use crate::deployment::aws::Aws;
 use crate::deployment::invoker::Invoker;
 use crate::deployment::judge::{Judge, Judgement, State};
@@ -56,7 +57,7 @@ impl<'a> Plan<'a> {
         if let Some(consumer) = only {
             // A consumer of a FIFO topic also has a standard queue, in which the events would lose their order.
             let queues = consumer.queues().map(|mapping| mapping.source.as_str());
-            let arn = queues.min_by_key(|arn| !arn.ends_with(".fifo")).unwrap_or_default();
+            let arn = queues.min_by_key(|arn| !arn.is_fifo()).unwrap_or_default();
             let queue = serde_json::json!({ "*": [queue::url(aws, arn).await?] }).to_string();
             destinations = queue.parse().map_err(Failure::of("use the queue's address"))?;
             consumers = vec![consumer];

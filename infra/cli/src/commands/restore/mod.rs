@@ -25,6 +25,7 @@ use super::events::Events;
 use super::operator::Operator;
 use super::replay::{Forecast, Replay};
 use super::report::Report;
+use crate::deployment::address::Address;
 use crate::deployment::aws::Aws;
 use crate::deployment::entity::text;
 use crate::deployment::invoker::Invoker;
@@ -467,7 +468,7 @@ fn spans_of(aws: &Aws, function: &Function) -> Result<Option<Spans>, Failure> {
 
 /// Returns the consumer's name, and whether its queue keeps the order.
 fn address(function: &Function) -> (&str, bool) {
-    (function.owner(), function.queues().any(|mapping| mapping.source.ends_with(".fifo")))
+    (function.owner(), function.queues().any(|mapping| mapping.source.is_fifo()))
 }
 
 /// Refuses an inbox that is younger than the backup, because it was restored too and has lost its receipts.

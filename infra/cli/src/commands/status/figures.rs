@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::deployment::address::Address;
 use crate::wording::{at_least, count, duration};
 
 /// Rows of an outbox or a quarantine that are counted. An incident can leave millions, and the page asks every few seconds.
@@ -125,9 +126,8 @@ impl Outbox {
 impl Status {
     /// Returns the name of a row. A consumer of a FIFO topic has one for each of its two queues.
     pub(crate) fn label(&self, consumer: &Consumer) -> String {
-        let has_other =
-            self.consumers.iter().any(|one| one.function == consumer.function && !one.queue.ends_with(".fifo"));
-        let kind = if has_other && consumer.queue.ends_with(".fifo") { " (FIFO)" } else { "" };
+        let has_other = self.consumers.iter().any(|one| one.function == consumer.function && !one.queue.is_fifo());
+        let kind = if has_other && consumer.queue.is_fifo() { " (FIFO)" } else { "" };
         format!("{}{kind}", consumer.name)
     }
 

@@ -7,6 +7,7 @@ use oncebox::operations::StoredEvent;
 
 use super::concerns::Health;
 use super::figures::{Consumer, MAX_COUNTED, MissingQueue, Outbox, Relay, Retrying, Status};
+use crate::deployment::address::Address;
 use crate::deployment::aws::Aws;
 use crate::deployment::logs::{self, FailedAttempt};
 use crate::deployment::metrics::{Metric, Metrics};
@@ -90,7 +91,7 @@ async fn outbox(aws: &Aws, system: &System, metrics: Option<&Metrics>, table: &s
         let (mut failure_queue, mut dead_letters, mut missing_queues) = (String::new(), 0, Vec::new());
         let destinations = relay.mappings.iter().filter_map(|mapping| mapping.failure_destination.as_ref());
         // Lambda can also send them to a topic or a bucket.
-        for arn in destinations.filter(|arn| arn.contains(":sqs:")) {
+        for arn in destinations.filter(|arn| arn.is_queue()) {
             queue::name(arn).clone_into(&mut failure_queue);
             dead_letters += read_queue(aws, system, arn, &mut missing_queues).await?.waiting;
         }

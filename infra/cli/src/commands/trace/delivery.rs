@@ -12,6 +12,7 @@ use super::search::{Lead, id_in};
 use super::story::{Step, What};
 use crate::commands::events::{Events, aggregate};
 use crate::commands::repair;
+use crate::deployment::address::Address;
 use crate::deployment::aws::Aws;
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::judge::{Doubt, Judge, Judgement, State};
@@ -239,7 +240,7 @@ impl Delivery<'_> {
 
     /// Returns the id of an event of the same entity that is being retried, and so blocks its group in a FIFO queue.
     async fn waits_for(&self, messages: usize) -> Option<String> {
-        if messages == 0 || !self.consumer.queues().any(|mapping| mapping.source.ends_with(".fifo")) {
+        if messages == 0 || !self.consumer.queues().any(|mapping| mapping.source.is_fifo()) {
             return None;
         }
         let entity = if self.lead.row.is_some() { id_in(&self.lead.aggregate) } else { &self.lead.aggregate };

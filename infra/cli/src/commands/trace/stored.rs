@@ -6,6 +6,7 @@ use oncebox::operations::{Advice, CallState, PendingCall, PendingCallError, Pend
 use oncebox::quarantine::Reason;
 
 use super::story::{Step, What};
+use crate::deployment::address::Address;
 use crate::deployment::audit::{self, Action};
 use crate::deployment::aws::Aws;
 use crate::deployment::judge::is_in_restore_span;
@@ -242,7 +243,7 @@ impl Tables<'_> {
                 redrive + "   # then",
                 discard + "   # or only this",
             ],
-            _ if entry.received_from.ends_with(".fifo") => vec![
+            _ if entry.received_from.is_fifo() => vec![
                 "later events of this entity do not wait for this one, so check that it can still be applied after them".into(),
                 "fix the cause of the error, then send the message back:".into(),
                 redrive,

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use oncebox::operations::StoredEvent;
 
 use super::{Connections, Outbox, are_twins};
+use crate::deployment::address::Address;
 use crate::deployment::subscriptions::Reach;
 use crate::deployment::system::{Function, System};
 use crate::deployment::{policy, queue};
@@ -112,8 +113,8 @@ impl Broken {
     pub(crate) fn remedy(&self) -> String {
         match queue::name(&self.topic) {
             _ if self.is_deleted => "subscribe its queue to the publisher's present topic, and admit that".to_owned(),
-            name if self.topic.contains(":events:") => format!("add or enable its rule on {name}"),
-            name if name.ends_with(".fifo") => format!("subscribe its FIFO queue to {name}, with its filter"),
+            name if self.topic.is_of_event_bridge() => format!("add or enable its rule on {name}"),
+            name if name.is_fifo() => format!("subscribe its FIFO queue to {name}, with its filter"),
             name => format!("subscribe its queue to {name}, with its filter"),
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Connections, Outbox, are_twins};
+use crate::deployment::address::Address;
 use crate::deployment::queue;
 use crate::deployment::subscriptions::Subscriber;
 use crate::deployment::system::{Function, KEEP_EVENTS, System};
@@ -21,7 +22,7 @@ impl Connections {
     pub(crate) fn other_subscribers(&self, system: &System, outbox: &Outbox) -> BTreeSet<String> {
         let mut named = BTreeSet::new();
         for address in outbox.addresses() {
-            if address.starts_with("http") {
+            if address.is_url() {
                 if !system.consumers().any(|consumer| self.all.leads_to(address, consumer)) {
                     let from = format!("the outbox {}", outbox.table);
                     named.insert(self.subscriber(system, address, &from, |arn| queue::is_at(arn, address)));
@@ -44,7 +45,7 @@ impl Connections {
         let (name, remedy) = match self.others.iter().find(reads) {
             Some(consumer) => (consumer.owner(), format!("add{}", system.arguments_to_add(consumer))),
             None if system.is_foreign(endpoint) => (endpoint, "it is in another account or Region".to_owned()),
-            None if endpoint.contains(":rule/") => (endpoint, "select the consumers that it sends to".to_owned()),
+            None if endpoint.is_rule() => (endpoint, "select the consumers that it sends to".to_owned()),
             None => (endpoint, "no consumer with oncebox was found for it".to_owned()),
         };
         format!("{name} also reads {from}, and was not checked; {remedy}")
@@ -54,7 +55,7 @@ impl Connections {
     pub(crate) fn other_senders(&self, system: &System) -> Vec<String> {
         let admitted = BTreeSet::from_iter(system.consumers().flat_map(|consumer| self.admitted(consumer)));
         let senders = admitted.iter().filter(|sender| !self.has_outbox(sender)).map(|sender| {
-            let cause = if system.is_foreign(sender) && !sender.contains(":s3:") {
+            let cause = if system.is_foreign(sender) && !sender.is_bucket() {
                 "it is in another account or Region; ask its owner about a lost event"
             } else if self.all.missing_topics.contains(sender) {
                 "it no longer exists"

@@ -23,6 +23,7 @@ use super::queue::Queue;
 use super::subscriptions::{Reach, Subscription, Subscriptions, other_rules, subscribed_topics};
 use super::system::{CONCURRENT_REQUESTS, Function, System};
 use super::unselected;
+use crate::deployment::address::Address;
 use crate::failure::Failure;
 
 #[derive(Debug, Clone, Default)]
@@ -111,7 +112,7 @@ impl Connections {
         connections.unsearched.extend(unread);
 
         let buses = BTreeSet::from_iter(connections.outboxes.iter().flat_map(Outbox::addresses).map(str::to_owned));
-        for bus in buses.iter().filter(|to| to.contains(":events:") && !system.is_foreign(to)) {
+        for bus in buses.iter().filter(|to| to.is_of_event_bridge() && !system.is_foreign(to)) {
             let others = other_rules(aws, bus, &connections.all).await;
             let others = connections.searched(others);
             connections.all.others.extend(others);
@@ -147,13 +148,13 @@ impl Connections {
         let addresses = candidates.iter().flat_map(Outbox::addresses).filter(|to| !self.all.tried.contains(*to));
         let (mut wanted, unexplained): (BTreeSet<&str>, BTreeSet<&str>) = addresses.partition(is_admitted);
         // A policy can admit topics by a wildcard, or lack a topic by mistake.
-        if unexplained.iter().any(|address| address.contains(":sns:")) {
+        if unexplained.iter().any(|address| address.is_topic()) {
             let subscribed = self.searched(subscribed_topics(aws, system).await);
             wanted.extend(unexplained.iter().filter(|address| subscribed.iter().any(|(topic, _)| topic == *address)));
         }
         // A topic without an outbox can have been deleted.
         let routed = Vec::from_iter(candidates.iter().chain(&self.outboxes).flat_map(Outbox::addresses));
-        let topics = admitted.iter().map(String::as_str).filter(|arn| arn.contains(":sns:") && !system.is_foreign(arn));
+        let topics = admitted.iter().map(String::as_str).filter(|arn| arn.is_topic() && !system.is_foreign(arn));
         wanted.extend(topics.filter(|topic| !routed.iter().any(|to| are_twins(to, topic))));
         self.all.add(Subscriptions::of(aws, system, wanted).await);
 
@@ -171,10 +172,7 @@ impl Connections {
     pub(crate) async fn try_other_accounts(&mut self, aws: &Aws, system: &System) -> Vec<String> {
         let admitted = BTreeSet::from_iter(system.consumers().flat_map(|consumer| self.admitted(consumer)));
         let topics = admitted.iter().map(String::as_str).filter(|arn| {
-            arn.contains(":sns:")
-                && system.is_foreign(arn)
-                && system.is_in_region(arn)
-                && !self.all.tried.contains(*arn)
+            arn.is_topic() && system.is_foreign(arn) && system.is_in_region(arn) && !self.all.tried.contains(*arn)
         });
         let found = Subscriptions::of_any_account(aws, system, topics.collect()).await;
         let remedy =
@@ -223,7 +221,7 @@ impl Connections {
             consumer.queues().any(|mapping| self.queue(&mapping.source).is_none_or(admits))
         };
         outbox.addresses().any(|address| {
-            if address.contains(":events:") && self.all.is_known(address, consumer) {
+            if address.is_of_event_bridge() && self.all.is_known(address, consumer) {
                 // Many services and stages can share an event bus, whose rules tell them apart by their sources.
                 let takes = |rule: &Subscription| {
                     outbox.sources.is_empty() || outbox.sources.iter().any(|one| rule.may_take_source(one))

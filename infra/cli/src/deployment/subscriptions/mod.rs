@@ -12,6 +12,7 @@ pub(super) use self::read::{other_rules, subscribed_topics};
 use super::pattern::{Message, Tested};
 use super::queue;
 use super::system::Function;
+use crate::deployment::address::Address;
 use crate::failure::Failure;
 
 /// The subscriptions of the system's topics and the rules of its event buses, which say who receives which event.
@@ -169,7 +170,7 @@ impl Subscriptions {
 impl Subscription {
     /// Returns the AWS service that sends to the queue.
     pub(crate) fn service(&self) -> &'static str {
-        if self.sender.contains(":events:") { "events.amazonaws.com" } else { "sns.amazonaws.com" }
+        if self.sender.is_of_event_bridge() { "events.amazonaws.com" } else { "sns.amazonaws.com" }
     }
 
     /// Returns the event types that its filter names in full.
@@ -198,7 +199,7 @@ impl Subscription {
     }
 
     fn tested(&self) -> Tested<'_> {
-        match (self.topic.contains(":events:"), self.filters_body) {
+        match (self.topic.is_of_event_bridge(), self.filters_body) {
             (true, _) => Tested::BusEvent(&self.topic),
             (false, true) => Tested::Body,
             (false, false) => Tested::Attributes,

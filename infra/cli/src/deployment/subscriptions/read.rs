@@ -8,6 +8,7 @@ use oncebox::outbox::{Destination, Routes};
 use serde_json::Value;
 
 use super::{Subscriber, Subscription, Subscriptions, Unread};
+use crate::deployment::address::Address;
 use crate::deployment::aws::Aws;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, System};
 use crate::failure::Failure;
@@ -40,9 +41,9 @@ impl Subscriptions {
             system.consumers().flat_map(Function::queues).map(|mapping| mapping.source.as_str()).collect();
         let mut found = Self::default();
         for address in addresses {
-            if address.contains(":sns:") {
+            if address.is_topic() {
                 found.add_topic(aws, address, &queues).await;
-            } else if address.contains(":events:") {
+            } else if address.is_of_event_bridge() {
                 found.add_bus(aws, address, &queues).await;
             }
         }
@@ -69,7 +70,7 @@ impl Subscriptions {
                 own.push((endpoint, arn));
             } else {
                 let protocol = format!("a subscriber by {}", subscription.protocol().unwrap_or("another protocol"));
-                let endpoint = if endpoint.starts_with("arn:") { endpoint.to_owned() } else { protocol };
+                let endpoint = if endpoint.is_arn() { endpoint.to_owned() } else { protocol };
                 self.others.push(Subscriber { topic: topic.to_owned(), endpoint });
             }
         }
@@ -200,7 +201,7 @@ pub(in crate::deployment) async fn other_rules(
 
 /// Returns the ARN and the endpoint of a subscription. Until it is confirmed, it has no ARN and no messages.
 fn confirmed(subscription: &aws_sdk_sns::types::Subscription) -> Option<(&str, &str)> {
-    subscription.subscription_arn().filter(|arn| arn.starts_with("arn:")).zip(subscription.endpoint())
+    subscription.subscription_arn().filter(|arn| arn.is_arn()).zip(subscription.endpoint())
 }
 
 async fn subscription(aws: &Aws, topic: &str, queue: &str, arn: &str) -> Result<Subscription, Failure> {
