@@ -63,7 +63,7 @@ pub(super) async fn read(aws: &Aws) -> Result<BTreeSet<Alarm>, Failure> {
 /// Reads the topics of this account among the actions of alarms.
 pub(super) async fn topics(aws: &Aws, system: &System, actions: BTreeSet<String>) -> BTreeMap<String, AlarmTopic> {
     let mut topics = BTreeMap::new();
-    for arn in actions.into_iter().filter(|arn| arn.is_topic() && !system.is_foreign(arn)) {
+    for arn in actions.into_iter().filter(|arn| arn.is_topic() && !system.is_remote(arn)) {
         if let Some(topic) = aws.gaps.note_detail(topic(aws, &arn).await) {
             topics.insert(arn, topic);
         }

@@ -28,7 +28,7 @@ pub(crate) struct Channel {
 
 /// Returns the channels of the selected outboxes, and the others that should feed a selected consumer.
 pub(crate) fn of(system: &System, connections: &Connections) -> Vec<Channel> {
-    let subscriptions = &connections.all;
+    let subscriptions = &connections.subscriptions;
     let broken = Vec::from_iter(system.consumers().flat_map(|consumer| connections.broken(consumer)));
     let routed = connections.outboxes.iter().flat_map(|outbox| outbox.addresses().map(move |to| (to, Some(outbox))));
     let senders = subscriptions.all.iter().map(|one| &one.topic).chain(broken.iter().map(|one| &one.topic));
@@ -52,7 +52,7 @@ pub(crate) fn of(system: &System, connections: &Connections) -> Vec<Channel> {
         channel.is_selected |= is_selected;
         channel.is_missing = subscriptions.missing_topics.iter().any(|missing| missing == address);
         channel.is_broken = is_broken;
-        channel.is_read = !subscriptions.foreign.iter().any(|foreign| foreign == address)
+        channel.is_read = !subscriptions.remote.iter().any(|remote| remote == address)
             && subscriptions.unread.iter().all(|unread| unread.topic != address);
     }
     channels.into_values().collect()

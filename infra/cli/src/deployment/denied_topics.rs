@@ -26,7 +26,7 @@ async fn find(
     let mut denied = BTreeSet::new();
     for (topic, arn) in subscribed_topics(aws, system).await? {
         let is_denied = |queue: &Queue| !allows(&queue.policy, "sqs:SendMessage", "sns.amazonaws.com", Some(&topic));
-        if !system.is_foreign(&topic) && queues.get(&arn).is_some_and(is_denied) && exists(aws, &topic).await? {
+        if !system.is_remote(&topic) && queues.get(&arn).is_some_and(is_denied) && exists(aws, &topic).await? {
             denied.insert((arn, topic));
         }
     }

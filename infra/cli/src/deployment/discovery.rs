@@ -75,7 +75,7 @@ async fn note_other_systems(aws: &Aws, system: &System) -> Option<String> {
     }
     let note = format!("these functions belong to {} systems; choose with {}", choices.len(), choices.join(" or "));
     // Services that exchange events are one answer.
-    if !Connections::read(aws, system).await.joins(&stages.groups()) {
+    if !Connections::read(aws, system).await.are_connected(&stages.groups()) {
         aws.gaps.add_expected(note.clone());
     }
     stages.has_twins().then_some(note)

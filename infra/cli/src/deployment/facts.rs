@@ -87,7 +87,7 @@ impl Facts {
         let (queues, tables, scheduled, alarms) =
             futures::try_join!(queues(aws, &system), tables(aws, &system), scheduled(aws, &system), alarms::read(aws))?;
         let mut connections = Connections::of_queues(aws, &system, queues.values().cloned()).await;
-        let subscriptions = connections.own.clone();
+        let subscriptions = connections.own_subscriptions.clone();
         subscriptions.check_read()?;
         let senders = Senders::read(aws, &system, &mut connections).await;
         connections.try_other_accounts(aws, &system).await.into_iter().for_each(|gap| aws.gaps.add_expected(gap));
@@ -96,12 +96,12 @@ impl Facts {
         let names: BTreeSet<&String> = queues.values().filter_map(|queue| queue.kms_key.as_ref()).collect();
         let sources = system.consumers().flat_map(Function::queues).map(|mapping| &mapping.source);
         let unread =
-            sources.filter(|arn| !queues.contains_key(*arn)).chain(&subscriptions.foreign).chain(names.iter().copied());
-        for arn in unread.filter(|arn| system.is_foreign(arn)) {
+            sources.filter(|arn| !queues.contains_key(*arn)).chain(&subscriptions.remote).chain(names.iter().copied());
+        for arn in unread.filter(|arn| system.is_remote(arn)) {
             aws.gaps.add_expected(format!("{arn} was not checked, because it is in another account or Region"));
         }
         let mut keys = BTreeMap::new();
-        for name in names.into_iter().filter(|name| !name.ends_with("alias/aws/sqs") && !system.is_foreign(name)) {
+        for name in names.into_iter().filter(|name| !name.ends_with("alias/aws/sqs") && !system.is_remote(name)) {
             keys.insert(name.clone(), key_policy(aws, name).await?);
         }
         let topics = topics::read(aws, &system, &subscriptions).await;

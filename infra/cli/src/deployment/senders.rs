@@ -20,12 +20,13 @@ pub(crate) struct Senders {
 impl Senders {
     /// Also adds the subscriptions of the senders without an outbox to the connections.
     pub(crate) async fn read(aws: &Aws, system: &System, connections: &mut Connections) -> Self {
-        let is_readable = |arn: &str| (arn.is_topic() || arn.is_of_event_bridge()) && !system.is_foreign(arn);
+        let is_readable = |arn: &str| (arn.is_topic() || arn.is_of_event_bridge()) && !system.is_remote(arn);
         let mut others = BTreeSet::from_iter(system.consumers().flat_map(|consumer| connections.admitted(consumer)));
-        others.retain(|arn| is_readable(arn) && !connections.own.tried.contains(arn));
-        let unread = others.iter().map(String::as_str).filter(|arn| !connections.all.tried.contains(*arn)).collect();
-        connections.all.add(Subscriptions::of(aws, system, unread).await);
-        if let Some(unread) = connections.all.unread.iter().find(|unread| others.contains(&unread.topic)) {
+        others.retain(|arn| is_readable(arn) && !connections.own_subscriptions.tried.contains(arn));
+        let unread =
+            others.iter().map(String::as_str).filter(|arn| !connections.subscriptions.tried.contains(*arn)).collect();
+        connections.subscriptions.add(Subscriptions::of(aws, system, unread).await);
+        if let Some(unread) = connections.subscriptions.unread.iter().find(|unread| others.contains(&unread.topic)) {
             aws.gaps.add_expected(format!("other senders were not checked: {}", unread.problem));
             return Self::default();
         }
@@ -37,7 +38,13 @@ impl Senders {
             !is_direct && policy::admitted(&queue.policy).iter().all(|arn| arn.as_deref().is_some_and(is_readable))
         });
         Self {
-            subscriptions: connections.all.all.iter().filter(|one| others.contains(&one.topic)).cloned().collect(),
+            subscriptions: connections
+                .subscriptions
+                .all
+                .iter()
+                .filter(|one| others.contains(&one.topic))
+                .cloned()
+                .collect(),
             known: known.map(|queue| queue.arn.clone()).collect(),
         }
     }

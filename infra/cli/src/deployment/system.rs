@@ -185,7 +185,7 @@ impl System {
     }
 
     /// Returns whether a resource belongs to another account or Region, where the tool cannot read it.
-    pub(crate) fn is_foreign(&self, arn: &str) -> bool {
+    pub(crate) fn is_remote(&self, arn: &str) -> bool {
         let is_other = |function: &Function| function.arn.split(':').skip(3).take(2).ne(arn.split(':').skip(3).take(2));
         arn.is_arn() && self.functions.first().is_some_and(is_other)
     }
@@ -476,12 +476,12 @@ mod tests {
     }
 
     #[test]
-    fn a_resource_of_another_account_or_region_is_foreign() {
+    fn a_resource_of_another_account_or_region_is_remote() {
         let function = Function { arn: "arn:aws:lambda:r:1:function:billing".to_owned(), ..Function::default() };
         let system = System { functions: vec![function], ..System::default() };
-        let foreign =
+        let remote =
             ["arn:aws:sns:r:2:orders", "arn:aws:sns:s:1:orders", "arn:aws:sns:r:1:orders", "https://sqs/2/orders"];
-        assert_eq!(foreign.map(|address| system.is_foreign(address)), [true, true, false, false]);
+        assert_eq!(remote.map(|address| system.is_remote(address)), [true, true, false, false]);
     }
 
     #[test]

@@ -29,7 +29,7 @@ pub(super) async fn read(aws: &Aws, system: &System, subscriptions: &Subscriptio
     for outbox in system.values("OUTBOX_TABLE") {
         for arn in system.routes(outbox).all().map(Destination::address) {
             let is_missing = subscriptions.missing_topics.iter().any(|missing| missing == arn);
-            if !arn.is_arn() || is_missing || system.is_foreign(arn) || topics.contains_key(arn) {
+            if !arn.is_arn() || is_missing || system.is_remote(arn) || topics.contains_key(arn) {
                 continue;
             }
             let found = if arn.is_topic() { topic(aws, arn).await } else { bus(aws, arn).await };

@@ -25,7 +25,7 @@ impl<'a> Doctor<'a> {
 
     pub(super) fn find_queue(&mut self, arn: &str) -> Option<&'a Queue> {
         let queue = self.facts.queues.get(arn);
-        if queue.is_none() && !self.facts.system.is_foreign(arn) {
+        if queue.is_none() && !self.facts.system.is_remote(arn) {
             self.report(
                 "missing-queue",
                 queue::name(arn),

@@ -8,7 +8,7 @@ impl Doctor<'_> {
     pub(super) fn check_replay_window(&mut self, outbox: &str) {
         let system = &self.facts.system;
         let (routes, days) = (system.routes(outbox), system.keep_days(outbox));
-        for consumer in system.consumers().filter(|one| self.facts.subscriptions.is_reached(one, &routes)) {
+        for consumer in system.consumers().filter(|one| self.facts.subscriptions.any_leads_to(&routes, one)) {
             // With this setting, a consumer says which events it expects, and checks that when it starts.
             if consumer.setting("REPLAY_WINDOW_DAYS").is_some() || consumer.setting("INBOX_TABLE").is_none() {
                 continue;

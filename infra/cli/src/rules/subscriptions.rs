@@ -21,7 +21,7 @@ impl Doctor<'_> {
         let is_direct = addresses.iter().any(|to| queue::is_at(&queue.arn, to));
         // Without an outbox, the events come from another system, and a queue can also get some from both.
         let is_known = !addresses.is_empty()
-            && self.facts.subscriptions.foreign.is_empty()
+            && self.facts.subscriptions.remote.is_empty()
             && consumer.setting("CONSUMED_SOURCES").is_none()
             && !has_other_sender(&queue.policy, &addresses);
         if own.is_empty() && !is_direct && is_known {
@@ -113,7 +113,7 @@ impl Doctor<'_> {
     }
 
     fn check_key(&mut self, queue: &Queue, services: BTreeSet<&str>, cost: &'static str) {
-        let Some(key) = queue.kms_key.as_ref().filter(|key| !self.facts.system.is_foreign(key)) else { return };
+        let Some(key) = queue.kms_key.as_ref().filter(|key| !self.facts.system.is_remote(key)) else { return };
         for service in services {
             let policy = self.facts.keys.get(key);
             let is_allowed = |action: &str| policy.is_some_and(|policy| allows(policy, action, service, None));

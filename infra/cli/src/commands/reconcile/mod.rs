@@ -107,7 +107,8 @@ fn note_compared(aws: &Aws, events: &Events, outbox: &Outbox, comparison: &mut C
 impl<'a> Reading<'a> {
     async fn compare(&mut self, outbox: &'a Outbox, tally: &mut Tally<'a>) -> Result<(), Failure> {
         let Self { aws, system, connections, invoker, judge, read, compared, seen } = self;
-        let consumers = Vec::from_iter(system.consumers().filter(|consumer| connections.concerns(outbox, consumer)));
+        let consumers =
+            Vec::from_iter(system.consumers().filter(|consumer| connections.is_judged_at(outbox, consumer)));
         // Of an outbox outside the selection, only the events for these consumers count.
         let is_meant = |event: &StoredEvent| {
             outbox.is_selected || consumers.iter().any(|one| connections.reach(one, outbox, event) != Reach::Refused)

@@ -53,7 +53,7 @@ impl<'a> Plan<'a> {
     ) -> Result<Self, Failure> {
         let Source { connections, outbox, only, .. } = *source;
         let mut destinations = outbox.routes.clone();
-        let mut consumers = Vec::from_iter(system.consumers().filter(|one| connections.concerns(outbox, one)));
+        let mut consumers = Vec::from_iter(system.consumers().filter(|one| connections.is_judged_at(outbox, one)));
         if let Some(consumer) = only {
             // A consumer of a FIFO topic also has a standard queue, in which the events would lose their order.
             let queues = consumer.queues().map(|mapping| mapping.source.as_str());

@@ -41,14 +41,16 @@ impl<'a> Source<'a> {
             Some(table) => named(system, connections, table.trim(), only)?,
             None => selected(system, connections, only)?,
         };
-        if let Some(unread) = connections.all.unread.iter().find(|one| outbox.addresses().any(|to| to == one.topic)) {
+        if let Some(unread) =
+            connections.subscriptions.unread.iter().find(|one| outbox.addresses().any(|to| to == one.topic))
+        {
             return Err(Failure::Failed(unread.problem.clone()));
         }
 
         let is_foreign =
             (replay.outbox.is_some() || replay.missing) && only.is_some_and(|consumer| outbox.is_foreign_to(consumer));
         if let Some(consumer) = only.filter(|_| is_foreign || replay.missing)
-            && !connections.all.is_reached(consumer, &outbox.routes)
+            && !connections.subscriptions.any_leads_to(&outbox.routes, consumer)
             && let Some(broken) =
                 connections.broken(consumer).iter().find(|one| outbox.addresses().any(|to| to == one.topic))
         {
@@ -133,7 +135,8 @@ fn named<'a>(
     table: &str,
     only: Option<&Function>,
 ) -> Result<&'a Outbox, Failure> {
-    let outbox = connections.outbox(table).filter(|outbox| only.is_none_or(|one| connections.concerns(outbox, one)));
+    let outbox =
+        connections.outbox(table).filter(|outbox| only.is_none_or(|one| connections.is_judged_at(outbox, one)));
     match outbox {
         None => {
             let whom = only.map_or("a selected consumer", Function::owner);
@@ -166,7 +169,7 @@ fn choices<'a>(
     connections.kept().filter_map(move |outbox| {
         let table = option("outbox", &outbox.table);
         match only {
-            Some(consumer) => connections.concerns(outbox, consumer).then_some((outbox, table)),
+            Some(consumer) => connections.is_judged_at(outbox, consumer).then_some((outbox, table)),
             None if outbox.is_selected => Some((outbox, table)),
             None => {
                 let consumer = system.consumers().find(|consumer| connections.feeds(outbox, consumer))?;

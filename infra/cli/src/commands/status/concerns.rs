@@ -153,7 +153,7 @@ fn deleted_queues(part: &str, missing: &[MissingQueue]) -> Vec<Concern> {
         let text = format!("the queue {name} does not exist");
         Concern::problem(part, "queue missing", text, format!("create the queue {name} again"))
     };
-    missing.iter().filter(|queue| !queue.is_foreign).map(concern).collect()
+    missing.iter().filter(|queue| !queue.is_remote).map(concern).collect()
 }
 
 fn dead_letters(consumers: &[Consumer]) -> Vec<Concern> {
@@ -228,8 +228,8 @@ mod tests {
 
     #[test]
     fn only_a_queue_of_this_account_is_called_deleted() {
-        let with = |is_foreign| {
-            let missing_queues = vec![MissingQueue { name: "payments".to_owned(), is_foreign }];
+        let with = |is_remote| {
+            let missing_queues = vec![MissingQueue { name: "payments".to_owned(), is_remote }];
             health(Consumer { missing_queues, ..Consumer::default() })
         };
         assert!(!with(true).needs_attention() && with(false).needs_attention());

@@ -103,7 +103,8 @@ pub(crate) struct Consumer {
 pub(crate) struct MissingQueue {
     pub(crate) name: String,
     /// A queue of another account can exist without being found.
-    pub(crate) is_foreign: bool,
+    #[serde(rename = "is_foreign")]
+    pub(crate) is_remote: bool,
 }
 
 #[derive(Debug, Default, Serialize)]

@@ -125,12 +125,12 @@ async fn outbox(aws: &Aws, system: &System, metrics: Option<&Metrics>, table: &s
 async fn read_queue(aws: &Aws, system: &System, arn: &str, missing: &mut Vec<MissingQueue>) -> Result<Queue, Failure> {
     let queue = Queue::read(aws, arn).await?;
     if queue.is_none() {
-        let (name, is_foreign) = (queue::name(arn).to_owned(), system.is_foreign(arn));
-        if is_foreign {
+        let (name, is_remote) = (queue::name(arn).to_owned(), system.is_remote(arn));
+        if is_remote {
             aws.gaps
                 .add_expected(format!("the queue {name} is not counted, because its account does not let you read it"));
         }
-        missing.push(MissingQueue { name, is_foreign });
+        missing.push(MissingQueue { name, is_remote });
     }
     Ok(queue.unwrap_or_default())
 }

@@ -64,6 +64,8 @@ fn can_hide_loss(system: &System, connections: &Connections, outbox: &Outbox, ev
     let is_own =
         |key: &str| connections.outboxes.iter().any(|one| one.is_selected && one.has_source_of(key) == Some(true));
     event.key.as_deref().is_none_or(|key| outbox.has_source_of(key).unwrap_or_else(|| !is_own(key)))
-        && waiting
-            .any(|one| connections.all.delivers(one, &destinations, &event.timeline.event_type, "") != Some(false))
+        && waiting.any(|one| {
+            connections.subscriptions.reaches_with_type(one, &destinations, &event.timeline.event_type, "")
+                != Some(false)
+        })
 }

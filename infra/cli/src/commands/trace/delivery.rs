@@ -52,7 +52,7 @@ impl Delivery<'_> {
             return if is_final { steps } else { Vec::from_iter(self.without_row().await) };
         };
         let outbox = self.connections.outbox(&row.table);
-        let Some(outbox) = outbox.filter(|outbox| self.connections.concerns(outbox, self.consumer)) else {
+        let Some(outbox) = outbox.filter(|outbox| self.connections.is_judged_at(outbox, self.consumer)) else {
             return steps;
         };
 
@@ -157,13 +157,20 @@ impl Delivery<'_> {
         let selected = self.connections.outboxes.iter().filter(|outbox| outbox.is_selected);
         let destinations: Vec<Destination> = selected.flat_map(|outbox| outbox.routes.all()).cloned().collect();
         let no_record = |detail: &str| Step::new(None, self.consumer.owner(), What::NoRecord, detail);
-        Some(match self.connections.own.delivers(self.consumer, &destinations, &self.lead.event_type, "") {
-            _ if !attempts.is_empty() && self.lead.key.is_none() => self.failed_earlier(&attempts)?,
-            Some(false) => return None,
-            _ if self.consumer.setting("INBOX_TABLE").is_none() => no_record(NO_RECORDS),
-            None => no_record("it may not receive such events"),
-            Some(true) => self.in_queue("no inbox row", Vec::new()).await,
-        })
+        Some(
+            match self.connections.own_subscriptions.reaches_with_type(
+                self.consumer,
+                &destinations,
+                &self.lead.event_type,
+                "",
+            ) {
+                _ if !attempts.is_empty() && self.lead.key.is_none() => self.failed_earlier(&attempts)?,
+                Some(false) => return None,
+                _ if self.consumer.setting("INBOX_TABLE").is_none() => no_record(NO_RECORDS),
+                None => no_record("it may not receive such events"),
+                Some(true) => self.in_queue("no inbox row", Vec::new()).await,
+            },
+        )
     }
 
     async fn attempts(&self) -> Vec<FailedAttempt> {

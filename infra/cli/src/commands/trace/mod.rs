@@ -146,7 +146,7 @@ impl Tracer<'_> {
 
     /// Compares handlers and subscriptions. An event that no consumer gets leaves no trace, unless the outbox keeps it.
     async fn warnings(&self, trace: &Trace, senders: &Senders) -> Vec<Warning> {
-        let subscriptions = &self.connections.own;
+        let subscriptions = &self.connections.own_subscriptions;
         if subscriptions.check_read().is_err() {
             return Vec::new();
         }

@@ -31,14 +31,14 @@ impl Connections {
         let broken = self.broken(consumer).into_iter().find(is_on_its_way);
         let broken =
             broken.or_else(|| destinations.iter().find_map(|to| self.left_behind(consumer, to.address(), event)))?;
-        (self.all.reach(consumer, destinations, event) == Reach::Refused).then_some(broken)
+        (self.subscriptions.reach(consumer, destinations, event) == Reach::Refused).then_some(broken)
     }
 
     /// Returns the missing subscription if this event's route has switched to FIFO or back, and the old topic would deliver it.
     fn left_behind(&self, consumer: &Function, topic: &str, event: &StoredEvent) -> Option<Broken> {
         let twin = topic.strip_suffix(".fifo").map_or_else(|| format!("{topic}.fifo"), str::to_owned);
-        let is_taken = self.all.between(&twin, consumer).any(|one| one.accepts(event) == Some(true));
-        (is_taken && !self.all.leads_to(topic, consumer)).then(|| Broken {
+        let is_taken = self.subscriptions.between(&twin, consumer).any(|one| one.accepts(event) == Some(true));
+        (is_taken && !self.subscriptions.leads_to(topic, consumer)).then(|| Broken {
             consumer: consumer.name.clone(),
             topic: topic.to_owned(),
             rule: None,
@@ -51,7 +51,7 @@ impl Connections {
     pub(crate) fn broken(&self, consumer: &Function) -> Vec<Broken> {
         let admitted = self.admitted(consumer);
         let routed = BTreeSet::from_iter(self.outboxes.iter().flat_map(Outbox::addresses));
-        let is_connected = |address: &&str| self.all.leads_to(address, consumer);
+        let is_connected = |address: &&str| self.subscriptions.leads_to(address, consumer);
 
         let (mut topics, mut has_working_source) = (BTreeSet::new(), routed.iter().any(is_connected));
         for sender in &admitted {
@@ -60,7 +60,7 @@ impl Connections {
             if used.is_empty() {
                 used.extend(admitted.iter().map(String::as_str).filter(|topic| are_twins(topic, sender)));
             }
-            if used.iter().all(|topic| self.all.is_known(topic, consumer) && !is_connected(topic)) {
+            if used.iter().all(|topic| self.subscriptions.is_known(topic, consumer) && !is_connected(topic)) {
                 topics.extend(used.last().copied());
             } else {
                 has_working_source = true;
@@ -71,7 +71,7 @@ impl Connections {
             consumer: consumer.name.clone(),
             topic: topic.to_owned(),
             rule: None,
-            is_deleted: self.all.missing_topics.iter().any(|missing| missing == topic),
+            is_deleted: self.subscriptions.missing_topics.iter().any(|missing| missing == topic),
             has_working_source,
         });
         let rules = self.broken_rules(consumer).into_iter().map(|rule| Broken {
@@ -88,7 +88,7 @@ impl Connections {
     pub(crate) fn cut_off<'a>(&self, system: &'a System) -> Vec<(&'a Function, Broken)> {
         let all =
             system.consumers().flat_map(|consumer| self.broken(consumer).into_iter().map(move |one| (consumer, one)));
-        all.filter(|(_, one)| one.is_deleted && !one.has_working_source && !self.has_outbox(&one.topic)).collect()
+        all.filter(|(_, one)| one.is_deleted && !one.has_working_source && !self.is_routed_to(&one.topic)).collect()
     }
 
     /// Returns the rules that a consumer's queues admit and that are missing or disabled, while others of their event bus work.
@@ -97,8 +97,8 @@ impl Connections {
         let mut rules = BTreeSet::from_iter(queues.flat_map(|queue| policy::admitted_rules(&queue.policy)));
         rules.retain(|rule| {
             let bus = policy::bus_of(rule).unwrap_or_default();
-            let is_used = self.all.is_known(&bus, consumer) && self.all.leads_to(&bus, consumer);
-            is_used && self.all.between(&bus, consumer).all(|one| one.sender != *rule)
+            let is_used = self.subscriptions.is_known(&bus, consumer) && self.subscriptions.leads_to(&bus, consumer);
+            is_used && self.subscriptions.between(&bus, consumer).all(|one| one.sender != *rule)
         });
         rules
     }

@@ -23,17 +23,19 @@ impl Connections {
         let mut named = BTreeSet::new();
         for address in outbox.addresses() {
             if address.is_url() {
-                if !system.consumers().any(|consumer| self.all.leads_to(address, consumer)) {
+                if !system.consumers().any(|consumer| self.subscriptions.leads_to(address, consumer)) {
                     let from = format!("the outbox {}", outbox.table);
                     named.insert(self.subscriber(system, address, &from, |arn| queue::is_at(arn, address)));
                 }
-            } else if outbox.is_selected && system.is_foreign(address) {
+            } else if outbox.is_selected && system.is_remote(address) {
                 named.insert(format!(
                     "the subscribers of {address} were not checked, because it is in another account or Region"
                 ));
             }
             // A subscriber can have stayed with the standard topic after a switch to FIFO.
-            for Subscriber { topic, endpoint } in self.all.others.iter().filter(|one| are_twins(&one.topic, address)) {
+            for Subscriber { topic, endpoint } in
+                self.subscriptions.others.iter().filter(|one| are_twins(&one.topic, address))
+            {
                 named.insert(self.subscriber(system, endpoint, queue::name(topic), |arn| arn == endpoint));
             }
         }
@@ -44,7 +46,7 @@ impl Connections {
         let reads = |function: &&Function| function.queues().any(|mapping| is_it(&mapping.source));
         let (name, remedy) = match self.others.iter().find(reads) {
             Some(consumer) => (consumer.owner(), format!("add{}", system.arguments_to_add(consumer))),
-            None if system.is_foreign(endpoint) => (endpoint, "it is in another account or Region".to_owned()),
+            None if system.is_remote(endpoint) => (endpoint, "it is in another account or Region".to_owned()),
             None if endpoint.is_rule() => (endpoint, "select the consumers that it sends to".to_owned()),
             None => (endpoint, "no consumer with oncebox was found for it".to_owned()),
         };
@@ -54,10 +56,10 @@ impl Connections {
     /// Names what sends to the selected consumers, but has no kept events to compare.
     pub(crate) fn other_senders(&self, system: &System) -> Vec<String> {
         let admitted = BTreeSet::from_iter(system.consumers().flat_map(|consumer| self.admitted(consumer)));
-        let senders = admitted.iter().filter(|sender| !self.has_outbox(sender)).map(|sender| {
-            let cause = if system.is_foreign(sender) && !sender.is_bucket() {
+        let senders = admitted.iter().filter(|sender| !self.is_routed_to(sender)).map(|sender| {
+            let cause = if system.is_remote(sender) && !sender.is_bucket() {
                 "it is in another account or Region; ask its owner about a lost event"
-            } else if self.all.missing_topics.contains(sender) {
+            } else if self.subscriptions.missing_topics.contains(sender) {
                 "it no longer exists"
             } else {
                 "no outbox was found that publishes to it"
@@ -66,8 +68,11 @@ impl Connections {
         });
 
         let unkept = self.outboxes.iter().filter(|outbox| outbox.keep_days == 0 && !outbox.is_selected);
-        let unread =
-            self.all.unread.iter().filter(|one| !self.own.tried.contains(&one.topic) && self.has_outbox(&one.topic));
+        let unread = self
+            .subscriptions
+            .unread
+            .iter()
+            .filter(|one| !self.own_subscriptions.tried.contains(&one.topic) && self.is_routed_to(&one.topic));
         let unread = unread.map(|one| one.problem.clone()).chain(self.unsearched.iter().cloned());
         senders.chain(unkept.map(Outbox::keeps_nothing)).chain(unread).collect()
     }

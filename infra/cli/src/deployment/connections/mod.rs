@@ -5,6 +5,14 @@
 //! [broken](Broken) connection. Names never count, and the stages of a service therefore stay apart.
 //!
 //! Only the connections of the selection are followed. Other services in the account cost nothing but pages of listings.
+//!
+//! | Word | Meaning |
+//! |---|---|
+//! | An address *leads to* a consumer. | It is the consumer's queue, or has a subscription or rule for that queue. |
+//! | An outbox *feeds* a consumer. | One of its addresses leads to the consumer, or should, or may. |
+//! | An event *reaches* a consumer. | Its address leads to the consumer, and the filter accepts the event. |
+//! | *foreign* | Of another service. The tool can read it, but never changes it. |
+//! | *remote* | In another account or Region, where the tool cannot read it. |
 
 mod broken;
 mod left_out;
@@ -34,9 +42,9 @@ pub(crate) struct Connections {
     /// sources. No command may invoke the additional functions, or write to their tables.
     pub(crate) publishing: System,
     /// The subscriptions behind the routes of the selected outboxes.
-    pub(crate) own: Subscriptions,
+    pub(crate) own_subscriptions: Subscriptions,
     /// These, and the subscriptions through which the other outboxes feed.
-    pub(crate) all: Subscriptions,
+    pub(crate) subscriptions: Subscriptions,
     /// The consumers' queues that could be read, by ARN.
     queues: BTreeMap<String, Queue>,
     /// The functions outside the selection.
@@ -112,10 +120,10 @@ impl Connections {
         connections.unsearched.extend(unread);
 
         let buses = BTreeSet::from_iter(connections.outboxes.iter().flat_map(Outbox::addresses).map(str::to_owned));
-        for bus in buses.iter().filter(|to| to.is_of_event_bridge() && !system.is_foreign(to)) {
-            let others = other_rules(aws, bus, &connections.all).await;
+        for bus in buses.iter().filter(|to| to.is_of_event_bridge() && !system.is_remote(to)) {
+            let others = other_rules(aws, bus, &connections.subscriptions).await;
             let others = connections.searched(others);
-            connections.all.others.extend(others);
+            connections.subscriptions.others.extend(others);
         }
         connections
     }
@@ -129,7 +137,14 @@ impl Connections {
 
         let queues = queues.into_iter().map(|queue| (queue.arn.clone(), queue)).collect();
         let publishing = system.clone();
-        let mut connections = Self { outboxes, publishing, all: own.clone(), own, queues, ..Self::default() };
+        let mut connections = Self {
+            outboxes,
+            publishing,
+            subscriptions: own.clone(),
+            own_subscriptions: own,
+            queues,
+            ..Self::default()
+        };
         connections.others = connections.searched(others);
         connections.add_sources(aws, system).await;
         connections
@@ -145,7 +160,8 @@ impl Connections {
 
         let admitted = BTreeSet::from_iter(system.consumers().flat_map(|consumer| self.admitted(consumer)));
         let is_admitted = |address: &&str| admitted.iter().any(|sender| are_twins(sender, address));
-        let addresses = candidates.iter().flat_map(Outbox::addresses).filter(|to| !self.all.tried.contains(*to));
+        let addresses =
+            candidates.iter().flat_map(Outbox::addresses).filter(|to| !self.subscriptions.tried.contains(*to));
         let (mut wanted, unexplained): (BTreeSet<&str>, BTreeSet<&str>) = addresses.partition(is_admitted);
         // A policy can admit topics by a wildcard, or lack a topic by mistake.
         if unexplained.iter().any(|address| address.is_topic()) {
@@ -154,9 +170,9 @@ impl Connections {
         }
         // A topic without an outbox can have been deleted.
         let routed = Vec::from_iter(candidates.iter().chain(&self.outboxes).flat_map(Outbox::addresses));
-        let topics = admitted.iter().map(String::as_str).filter(|arn| arn.is_topic() && !system.is_foreign(arn));
+        let topics = admitted.iter().map(String::as_str).filter(|arn| arn.is_topic() && !system.is_remote(arn));
         wanted.extend(topics.filter(|topic| !routed.iter().any(|to| are_twins(to, topic))));
-        self.all.add(Subscriptions::of(aws, system, wanted).await);
+        self.subscriptions.add(Subscriptions::of(aws, system, wanted).await);
 
         for outbox in candidates {
             if system.consumers().any(|consumer| self.feeds(&outbox, consumer)) {
@@ -172,19 +188,22 @@ impl Connections {
     pub(crate) async fn try_other_accounts(&mut self, aws: &Aws, system: &System) -> Vec<String> {
         let admitted = BTreeSet::from_iter(system.consumers().flat_map(|consumer| self.admitted(consumer)));
         let topics = admitted.iter().map(String::as_str).filter(|arn| {
-            arn.is_topic() && system.is_foreign(arn) && system.is_in_region(arn) && !self.all.tried.contains(*arn)
+            arn.is_topic()
+                && system.is_remote(arn)
+                && system.is_in_region(arn)
+                && !self.subscriptions.tried.contains(*arn)
         });
         let found = Subscriptions::of_any_account(aws, system, topics.collect()).await;
         let remedy =
             |problem| format!("{problem}; the topic's owner can allow this account sns:ListSubscriptionsByTopic");
         let problems = found.unread.iter().map(|unread| remedy(&unread.problem)).collect();
-        self.all.add(found);
+        self.subscriptions.add(found);
         problems
     }
 
     /// Notes the subscriptions of the selected outboxes that could not be read.
     pub(crate) fn note_unread(&self, gaps: &Gaps) {
-        for unread in &self.own.unread {
+        for unread in &self.own_subscriptions.unread {
             gaps.note::<()>(Err(Failure::Failed(unread.problem.clone())));
         }
     }
@@ -208,7 +227,7 @@ impl Connections {
     }
 
     /// Returns whether an outbox's events are judged at a consumer.
-    pub(crate) fn concerns(&self, outbox: &Outbox, consumer: &Function) -> bool {
+    pub(crate) fn is_judged_at(&self, outbox: &Outbox, consumer: &Function) -> bool {
         !outbox.is_foreign_to(consumer) || self.feeds(outbox, consumer)
     }
 
@@ -221,29 +240,29 @@ impl Connections {
             consumer.queues().any(|mapping| self.queue(&mapping.source).is_none_or(admits))
         };
         outbox.addresses().any(|address| {
-            if address.is_of_event_bridge() && self.all.is_known(address, consumer) {
+            if address.is_of_event_bridge() && self.subscriptions.is_known(address, consumer) {
                 // Many services and stages can share an event bus, whose rules tell them apart by their sources.
                 let takes = |rule: &Subscription| {
                     outbox.sources.is_empty() || outbox.sources.iter().any(|one| rule.may_take_source(one))
                 };
-                return self.all.between(address, consumer).any(takes)
+                return self.subscriptions.between(address, consumer).any(takes)
                     || self.broken(consumer).iter().any(|one| one.topic == address);
             }
-            self.all.leads_to(address, consumer)
+            self.subscriptions.leads_to(address, consumer)
                 || admitted.iter().any(|sender| are_twins(sender, address))
-                || self.all.is_unknown(address, consumer) && may_admit(address)
+                || self.subscriptions.is_unknown(address, consumer) && may_admit(address)
         })
     }
 
     /// Returns whether a route of an outbox leads to a topic or an event bus. A FIFO topic counts for its standard one.
-    fn has_outbox(&self, sender: &str) -> bool {
+    fn is_routed_to(&self, sender: &str) -> bool {
         self.outboxes.iter().flat_map(Outbox::addresses).any(|to| are_twins(to, sender))
     }
 
     /// Returns whether an event of the outbox is sent to the consumer.
     pub(crate) fn reach(&self, consumer: &Function, outbox: &Outbox, event: &StoredEvent) -> Reach {
         let is_unrouted = event.published_at.is_none() && outbox.destinations(event).is_empty();
-        match self.all.reach(consumer, outbox.destinations(event), event) {
+        match self.subscriptions.reach(consumer, outbox.destinations(event), event) {
             _ if is_unrouted => Reach::Refused,
             Reach::Refused if self.broken_for(consumer, outbox, event).is_some() => Reach::Unsubscribed,
             reach => reach,
@@ -257,7 +276,7 @@ impl Connections {
     }
 
     /// Returns whether all selected services exchange events, directly or through each other. `services` has the functions of each.
-    pub(crate) fn joins(&self, services: &[Vec<&Function>]) -> bool {
+    pub(crate) fn are_connected(&self, services: &[Vec<&Function>]) -> bool {
         let feeds = |from: &[&Function], to: &[&Function]| {
             let mut outboxes = from.iter().filter_map(|function| self.outbox(function.setting("OUTBOX_TABLE")?));
             outboxes.any(|outbox| to.iter().any(|consumer| self.feeds(outbox, consumer)))

@@ -22,7 +22,7 @@ pub(crate) struct Subscriptions {
     /// Topics and event buses that a route names, but that do not exist.
     pub(crate) missing_topics: Vec<String>,
     /// Topics and event buses of other accounts or Regions, whose subscriptions and rules cannot be read.
-    pub(crate) foreign: Vec<String>,
+    pub(crate) remote: Vec<String>,
     /// What could not be read of the others.
     pub(crate) unread: Vec<Unread>,
     /// The subscribers that are no queue of a consumer.
@@ -86,7 +86,7 @@ impl Subscriptions {
     pub(super) fn add(&mut self, more: Self) {
         self.all.extend(more.all);
         self.missing_topics.extend(more.missing_topics);
-        self.foreign.extend(more.foreign);
+        self.remote.extend(more.remote);
         self.unread.extend(more.unread);
         self.others.extend(more.others);
         self.tried.extend(more.tried);
@@ -109,7 +109,7 @@ impl Subscriptions {
 
     /// Returns whether a consumer receives events of this type from the destinations, or `None` if that is not known.
     /// The aggregate type can be empty if it is unknown.
-    pub(crate) fn delivers(
+    pub(crate) fn reaches_with_type(
         &self,
         consumer: &Function,
         destinations: &[Destination],
@@ -129,7 +129,7 @@ impl Subscriptions {
     }
 
     /// Returns whether one of the routes is known to lead to a consumer.
-    pub(crate) fn is_reached(&self, consumer: &Function, routes: &Routes) -> bool {
+    pub(crate) fn any_leads_to(&self, routes: &Routes, consumer: &Function) -> bool {
         routes.all().any(|to| self.leads_to(to.address(), consumer))
     }
 
@@ -142,7 +142,7 @@ impl Subscriptions {
     /// Returns whether a topic or event bus can have a subscription of the consumer that could not be read.
     pub(crate) fn is_unknown(&self, address: &str, consumer: &Function) -> bool {
         let hides = |one: &Unread| one.topic == address && one.queue.as_ref().is_none_or(|arn| consumer.reads(arn));
-        self.foreign.iter().any(|foreign| foreign == address) || self.unread.iter().any(hides)
+        self.remote.iter().any(|remote| remote == address) || self.unread.iter().any(hides)
     }
 
     /// Returns whether the consumer's subscriptions of a topic or event bus were all read.
@@ -309,11 +309,11 @@ mod tests {
         let topic = "arn:aws:sns:r:1:orders".to_owned();
         let bus = "arn:aws:events:r:1:event-bus/x".to_owned();
         let all = [topic, bus].map(|topic| Subscription { topic, queue: queue("a"), ..Subscription::default() }).into();
-        let foreign = vec!["arn:aws:events:r:2:event-bus/x".to_owned()];
-        let subscriptions = Subscriptions { all, foreign, ..Subscriptions::default() };
+        let remote = vec!["arn:aws:events:r:2:event-bus/x".to_owned()];
+        let subscriptions = Subscriptions { all, remote, ..Subscriptions::default() };
         let delivers = |name: &str, routes: &str| {
             let routes: Routes = routes.parse().unwrap();
-            subscriptions.delivers(&consumer(name), routes.destinations("Order", ""), "OrderPlaced", "Order")
+            subscriptions.reaches_with_type(&consumer(name), routes.destinations("Order", ""), "OrderPlaced", "Order")
         };
         let topic = r#"{"*": ["arn:aws:sns:r:1:orders"]}"#;
         assert_eq!([delivers("a", topic), delivers("b", topic)], [Some(true), Some(false)]);

@@ -27,11 +27,11 @@ impl Subscriptions {
 
     /// Reads what leads from these topics and event buses to the queues of the consumers.
     pub(in crate::deployment) async fn of(aws: &Aws, system: &System, addresses: BTreeSet<&str>) -> Self {
-        let (foreign, addresses): (BTreeSet<&str>, BTreeSet<&str>) =
-            addresses.into_iter().partition(|to| system.is_foreign(to));
+        let (remote, addresses): (BTreeSet<&str>, BTreeSet<&str>) =
+            addresses.into_iter().partition(|to| system.is_remote(to));
         let mut found = Self::of_any_account(aws, system, addresses).await;
-        found.foreign.extend(foreign.into_iter().map(str::to_owned));
-        found.tried.extend(found.foreign.clone());
+        found.remote.extend(remote.into_iter().map(str::to_owned));
+        found.tried.extend(found.remote.clone());
         found
     }
 
