@@ -1,0 +1,206 @@
+//! A deployed function, and what its settings say.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use aws_sdk_lambda::types::{FunctionConfiguration, SystemLogLevel};
+use jiff::Timestamp;
+use oncebox::config::Reader;
+use oncebox::inbox::{InboxTable, Retention};
+use oncebox::operations::{AppliedEvent, StoredEvent};
+
+use super::mapping::Mapping;
+use crate::deployment::address::Address;
+use crate::deployment::aws::Aws;
+use crate::failure::Failure;
+
+pub(crate) const DAY_MILLIS: i64 = 86_400_000;
+
+/// A function with one of these settings uses oncebox.
+pub(in crate::deployment) const TABLES: [&str; 3] = ["OUTBOX_TABLE", "INBOX_TABLE", "QUARANTINE_TABLE"];
+
+/// The settings that the tool reads. Others can be secret.
+const SETTINGS: &[&str] = &[
+    "CONSUMED_SOURCES",
+    "CONSUMER_NAME",
+    "DLQ_RETENTION_DAYS",
+    "EVENT_SOURCE",
+    "FORMAT_1_INBOX_TABLE",
+    "GUARDS",
+    "INBOX_LAYOUT",
+    "INBOX_PARTITION_KEY",
+    "INBOX_SORT_KEY",
+    "INBOX_TABLE",
+    "INBOX_TTL_ATTRIBUTE",
+    "INBOX_WINDOW_DAYS",
+    "MAX_RECEIVE_COUNT",
+    "METRICS_NAMESPACE",
+    "OUTBOX_KEEP_DAYS",
+    "OUTBOX_TABLE",
+    "PENDING_CALLS_TABLE",
+    "QUARANTINE_TABLE",
+    "QUARANTINE_WINDOW_DAYS",
+    "QUEUE_RETENTION_DAYS",
+    "REMOTE_TABLE",
+    "REPLAY_WINDOW_DAYS",
+    "RESTORE_SPAN",
+    "RETRY_HOURS",
+    "ROUTES",
+    "SNS_RETRY_DAYS",
+    "SWEEP",
+    "TIMERS_TABLE",
+];
+
+/// A Lambda function that uses oncebox.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Function {
+    pub(crate) name: String,
+    pub(crate) arn: String,
+    /// The alias or version that gets the messages, if it is not `$LATEST`.
+    pub(crate) qualifier: Option<String>,
+    pub(crate) timeout: Duration,
+    pub(crate) log_group: String,
+    /// Whether its `SystemLogLevel` leaves out the lines that Lambda writes for each invocation.
+    pub(crate) hides_invocations: bool,
+    /// Whether it has the runtime of another language than Rust.
+    pub(crate) is_other_language: bool,
+    pub(crate) settings: HashMap<String, String>,
+    /// The user's tables that its settings name.
+    pub(crate) tables: BTreeSet<String>,
+    pub(crate) mappings: Vec<Mapping>,
+}
+
+impl Function {
+    /// Returns the namespace of its metrics.
+    pub(crate) fn namespace(&self) -> &str {
+        self.setting("METRICS_NAMESPACE").unwrap_or("oncebox")
+    }
+
+    /// Reads a configuration, or returns `None` if the function does not use oncebox.
+    pub(in crate::deployment) fn new(configuration: &FunctionConfiguration) -> Option<Self> {
+        let environment = configuration.environment().and_then(|environment| environment.variables());
+        let is_known =
+            |(name, value): &(&String, &String)| SETTINGS.contains(&name.as_str()) && !value.trim().is_empty();
+        let mut settings: HashMap<String, String> = environment
+            .into_iter()
+            .flatten()
+            .filter(is_known)
+            .map(|(name, value)| (name.clone(), value.trim().trim_matches(['"', '\'']).to_owned()))
+            .collect();
+        // The former name of the setting.
+        if let Some(table) = settings.remove("REMOTE_TABLE") {
+            settings.entry("PENDING_CALLS_TABLE".to_owned()).or_insert(table);
+        }
+        if !TABLES.iter().any(|table| settings.contains_key(*table)) {
+            return None;
+        }
+        let name = configuration.function_name()?.to_owned();
+        let log_group = configuration.logging_config().and_then(|logging| logging.log_group());
+        let system_level = configuration.logging_config().and_then(|logging| logging.system_log_level());
+        Some(Self {
+            hides_invocations: system_level == Some(&SystemLogLevel::Warn),
+            arn: split_qualifier(configuration.function_arn()?).0.to_owned(),
+            qualifier: None,
+            timeout: Duration::from_secs(
+                configuration.timeout().and_then(|time| u64::try_from(time).ok()).unwrap_or(3),
+            ),
+            log_group: log_group.map_or_else(|| format!("/aws/lambda/{name}"), str::to_owned),
+            is_other_language: configuration.runtime().is_some_and(|runtime| !runtime.as_str().starts_with("provided")),
+            name,
+            settings,
+            tables: environment.into_iter().flatten().filter_map(|(name, value)| own_table(name, value)).collect(),
+            mappings: Vec::new(),
+        })
+    }
+
+    pub(crate) fn setting(&self, name: &str) -> Option<&str> {
+        self.settings.get(name).map(String::as_str)
+    }
+
+    /// Returns the name in stored keys, which is the function's name unless `CONSUMER_NAME` says otherwise.
+    pub(crate) fn owner(&self) -> &str {
+        self.setting("CONSUMER_NAME").unwrap_or(&self.name)
+    }
+
+    /// Returns the source of the events that it emits. That of a consumer with an outbox is its name by default.
+    pub(crate) fn event_source(&self) -> Option<&str> {
+        let can_emit = self.setting("OUTBOX_TABLE").is_some() && !self.is_publisher();
+        self.setting("EVENT_SOURCE").or(can_emit.then(|| self.owner()))
+    }
+
+    /// Returns the mappings of queues.
+    pub(crate) fn queues(&self) -> impl Iterator<Item = &Mapping> {
+        self.mappings.iter().filter(|mapping| mapping.source.is_queue())
+    }
+
+    /// Returns whether it reads the queue with this ARN.
+    pub(crate) fn reads(&self, queue: &str) -> bool {
+        self.queues().any(|mapping| mapping.source == queue)
+    }
+
+    /// Returns the outbox, the inbox and the quarantine that it has.
+    pub(crate) fn own_tables(&self) -> impl Iterator<Item = &str> {
+        TABLES.into_iter().filter_map(|setting| self.setting(setting))
+    }
+
+    /// Returns whether this is a relay or a sweeper, or a producer.
+    pub(crate) fn is_publisher(&self) -> bool {
+        self.queues().next().is_none()
+    }
+
+    /// Returns whether this function fires timers. It has the sweeper's binary and settings, but publishes nothing.
+    pub(crate) fn fires_timers(&self) -> bool {
+        self.setting("SWEEP").is_some_and(|value| value.eq_ignore_ascii_case("timers"))
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.queues().all(Mapping::is_disabled)
+    }
+
+    /// Returns whether it has the span of a restore.
+    pub(crate) fn is_restored(&self) -> bool {
+        self.setting("RESTORE_SPAN").is_some()
+    }
+
+    /// Returns the inbox row of an event, if the function has an inbox and has applied the event.
+    pub(crate) async fn applied(&self, aws: &Aws, event_key: &str) -> Result<Option<AppliedEvent>, Failure> {
+        let Some(table) = self.setting("INBOX_TABLE") else { return Ok(None) };
+        let found =
+            AppliedEvent::find_in(&aws.database, &InboxTable::read(&mut self.reader()), self.owner(), event_key).await;
+        found.map_err(Failure::of(format!("read the inbox {table}")))
+    }
+
+    /// Returns whether an event is older than the inbox window, so that its inbox row can have expired.
+    pub(crate) fn has_forgotten(&self, event: &StoredEvent, now: Timestamp) -> bool {
+        let at = event.occurred_at.map_or(event.created_at, |at| at.as_millisecond().min(event.created_at));
+        self.setting("INBOX_TABLE").is_some()
+            && at < now.as_millisecond() - i64::from(self.retention().inbox) * DAY_MILLIS
+    }
+
+    /// Returns the retention settings as the function reads them.
+    pub(crate) fn retention(&self) -> Retention {
+        Retention::read(&mut self.reader())
+    }
+
+    /// Returns a reader that accepts the same spellings as the function.
+    pub(crate) fn reader(&self) -> Reader {
+        let settings = self.settings.clone();
+        Reader::new(move |name| settings.get(name).cloned())
+    }
+}
+
+/// Returns the user's table that a setting such as `ORDERS_TABLE` or `TABLE_NAME` names. Other settings can be secret.
+fn own_table(setting: &str, value: &str) -> Option<String> {
+    let name = setting.to_ascii_uppercase();
+    let mut words = name.rsplit('_').skip_while(|word| matches!(*word, "NAME" | "ARN"));
+    let table = value.trim().trim_matches(['"', '\'']);
+    (words.next() == Some("TABLE") && !SETTINGS.contains(&setting) && !table.is_empty()).then(|| table.to_owned())
+}
+
+/// Splits the ARN of a function from the alias or version at its end.
+pub(in crate::deployment) fn split_qualifier(arn: &str) -> (&str, Option<&str>) {
+    match arn.rsplit_once(':') {
+        Some((function, qualifier)) if function.contains(":function:") => (function, Some(qualifier)),
+        _ => (arn, None),
+    }
+}
