@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::answer::{Answer, OUT_OF_TIME};
 use super::aws::{Aws, REQUEST_TIMEOUT};
 use super::invoker::Invoker;
 use super::system::Function;
@@ -20,20 +21,10 @@ use crate::failure::Failure;
 const MAX_FRUITLESS: usize = 3;
 /// A request that ran out of time is sent again in this many parts.
 const PARTS: usize = 5;
-const OUT_OF_TIME: &str = "its dry run ran out of time; try again, or increase the function's timeout";
-
-/// What a consumer would do with an event now.
-#[derive(Debug, Clone, Deserialize)]
-pub(crate) struct Expected {
-    /// The name of the verdict.
-    pub(crate) verdict: String,
-    #[serde(default)]
-    pub(crate) error: String,
-}
 
 #[derive(Deserialize)]
 struct Response {
-    dry_run: Vec<Expected>,
+    dry_run: Vec<Answer>,
 }
 
 /// An event in a message.
@@ -58,64 +49,6 @@ struct FunctionError {
     error_message: String,
 }
 
-impl Expected {
-    fn no_answer(error: String) -> Self {
-        Self { verdict: "no_answer".to_owned(), error }
-    }
-
-    fn is_out_of_time(&self) -> bool {
-        self.verdict == "not_started"
-            || self.error == OUT_OF_TIME
-            || self.error.starts_with("the deadline of the invocation passed")
-    }
-
-    /// Returns whether the consumer did not get as far as a result or an error of the event.
-    pub(crate) fn is_unanswered(&self) -> bool {
-        self.verdict == "no_answer" || self.is_out_of_time()
-    }
-
-    /// Returns whether the consumer has applied the event, or a newer one that replaces it.
-    pub(crate) fn is_applied(&self) -> bool {
-        matches!(self.verdict.as_str(), "duplicate" | "stale")
-    }
-
-    /// Returns whether the dry run itself failed, so that it says nothing about the event.
-    pub(crate) fn is_inconclusive(&self) -> bool {
-        self.is_unanswered() || self.verdict == "transient"
-    }
-
-    /// Returns why the dry run is inconclusive, in the same words for every event.
-    pub(crate) fn cause(&self) -> &str {
-        match self.verdict.as_str() {
-            "no_answer" => &self.error,
-            _ if self.is_out_of_time() => OUT_OF_TIME,
-            _ => "its dry run failed; `oncebox replay --dry-run` shows the error",
-        }
-    }
-
-    pub(crate) fn is_new(&self) -> bool {
-        self.verdict == "applied"
-    }
-
-    pub(crate) fn is_rejected(&self) -> bool {
-        self.verdict == "permanent"
-    }
-
-    pub(crate) fn is_too_old(&self) -> bool {
-        self.verdict == "too_old"
-    }
-
-    /// Returns why the consumer has not applied the event.
-    pub(crate) fn reason(&self) -> String {
-        let verdict = if self.is_new() { "not applied" } else { &self.verdict };
-        [verdict, &*self.error].join(" ").trim_end().to_owned()
-    }
-
-    pub(crate) fn is_unhandled(&self) -> bool {
-        self.verdict == "unhandled"
-    }
-}
-
 /// Asks a consumer what it would do with the events of one page. If it does not answer, the verdicts are `no_answer`, and
 /// the error says why. A command that asks about many pages passes its invoker.
 pub(super) async fn ask(
@@ -123,15 +56,15 @@ pub(super) async fn ask(
     invoker: Option<&Invoker>,
     consumer: &Function,
     events: &[&StoredEvent],
-) -> Vec<Expected> {
-    let mut answers = vec![Expected::no_answer(OUT_OF_TIME.to_owned()); events.len()];
-    let mut open: VecDeque<(&StoredEvent, &mut Expected)> = events.iter().copied().zip(&mut answers).collect();
+) -> Vec<Answer> {
+    let mut answers = vec![Answer::none(OUT_OF_TIME.to_owned()); events.len()];
+    let mut open: VecDeque<(&StoredEvent, &mut Answer)> = events.iter().copied().zip(&mut answers).collect();
     let (mut size, mut fruitless) = (events.len(), 0);
     while !open.is_empty() && fruitless < MAX_FRUITLESS.min(events.len()) {
         let before = open.len();
         let (part, places): (Vec<_>, Vec<_>) = open.drain(..size.min(before)).unzip();
         let found = invoke(aws, invoker, consumer, &part).await;
-        let found = found.unwrap_or_else(|failure| vec![Expected::no_answer(failure.to_string()); part.len()]);
+        let found = found.unwrap_or_else(|failure| vec![Answer::none(failure.to_string()); part.len()]);
         for ((event, place), answer) in part.iter().zip(places).zip(found) {
             *place = answer;
             if place.is_out_of_time() {
@@ -149,7 +82,7 @@ async fn invoke(
     invoker: Option<&Invoker>,
     consumer: &Function,
     events: &[&StoredEvent],
-) -> Result<Vec<Expected>, Failure> {
+) -> Result<Vec<Answer>, Failure> {
     // A page of DynamoDB has at most 1 MB, and a request to Lambda 6 MB.
     let bodies: Vec<&str> = events.iter().map(|event| &*event.body).collect();
     let read = |Response { dry_run }| (dry_run.len() == events.len()).then_some(dry_run);

@@ -13,10 +13,11 @@ use oncebox::operations::{Quarantine, StoredEvent};
 use oncebox::restore::Spans;
 use tokio::sync::Mutex;
 
+use super::answer::{Answer, Verdict};
 use super::audit;
 use super::aws::Aws;
 use super::connections::{Connections, Outbox};
-use super::dry_run::{self, Expected};
+use super::dry_run;
 use super::invoker::Invoker;
 use super::occupied::Partitions;
 use super::subscriptions::Reach;
@@ -63,7 +64,7 @@ pub(crate) enum Doubt {
 #[derive(Debug, Clone)]
 pub(crate) struct Judgement {
     pub(crate) state: State,
-    pub(crate) answer: Option<Expected>,
+    pub(crate) answer: Option<Answer>,
 }
 
 pub(crate) struct Judge<'a> {
@@ -171,11 +172,9 @@ impl<'a> Judge<'a> {
         let answers = dry_run::ask(self.aws, self.invoker, consumer, &asked).await;
         let mut open = Vec::new();
         for ((event, reach, place), answer) in sent.into_iter().zip(answers) {
-            if answer.is_applied() || answer.is_unhandled() {
-                let state = if answer.is_applied() { State::Applied } else { State::Ignored };
-                *place = Judgement { state, answer: Some(answer) };
-            } else {
-                open.push((event, reach, place, answer));
+            match settled_by(&answer) {
+                Some(state) => *place = Judgement { state, answer: Some(answer) },
+                None => open.push((event, reach, place, answer)),
             }
         }
         if open.is_empty() {
@@ -189,7 +188,7 @@ impl<'a> Judge<'a> {
         let beginnings = beginnings.get(&consumer.name).and_then(Option::as_ref);
         let keys = Vec::from_iter(open.iter().filter_map(|(event, ..)| event.key.clone()));
         let partitions = &Partitions::scan(self.aws, self.system, &keys, 1).await;
-        let look_up = async |(event, reach, place, answer): (&StoredEvent, Reach, &mut Judgement, Expected)| {
+        let look_up = async |(event, reach, place, answer): (&StoredEvent, Reach, &mut Judgement, Answer)| {
             let records = self.aws.gaps.note(self.records(consumer, event, &answer, partitions).await);
             let state = records.map_or(State::Doubtful(Doubt::UnreadRecords), |records| {
                 decide(consumer, reach, &answer, &records, self.doubt_of_age(consumer, event, &answer, beginnings))
@@ -204,13 +203,13 @@ impl<'a> Judge<'a> {
         &self,
         consumer: &Function,
         event: &StoredEvent,
-        answer: &Expected,
+        answer: &Answer,
         partitions: &Partitions,
     ) -> Result<Records, Failure> {
         let (aws, owner, mut records) = (self.aws, consumer.owner(), Records::default());
         let Some(key) = &event.key else { return Ok(records) };
         // A consumer that would apply the event has just looked into its inbox.
-        if !answer.is_new() || consumer.is_restored() {
+        if answer.verdict != Verdict::New || consumer.is_restored() {
             records.applied_at = consumer.applied(aws, key).await?.map(|row| row.applied_at);
         }
         if answer.is_unanswered() && records.applied_at.is_some_and(|at| is_in_restore_span(consumer, at)) {
@@ -250,13 +249,13 @@ impl<'a> Judge<'a> {
         &self,
         consumer: &Function,
         event: &StoredEvent,
-        answer: &Expected,
+        answer: &Answer,
         beginnings: Option<&Beginnings>,
     ) -> Option<Doubt> {
         let Some(beginnings) = beginnings else { return Some(Doubt::UnreadRecords) };
         if let Some((part, _)) = beginnings.iter().find(|(_, at)| event.created_at < *at) {
             Some(Doubt::OlderThan(part))
-        } else if answer.is_too_old() || consumer.has_forgotten(event, self.aws.database.now()) {
+        } else if answer.verdict == Verdict::TooOld || consumer.has_forgotten(event, self.aws.database.now()) {
             Some(Doubt::OlderThan("inbox window"))
         } else {
             event.key.is_none().then_some(Doubt::NoKey)
@@ -264,15 +263,30 @@ impl<'a> Judge<'a> {
     }
 }
 
+/// Returns the state of an event if the consumer's dry run is enough to tell it.
+fn settled_by(answer: &Answer) -> Option<State> {
+    match answer.verdict {
+        Verdict::Duplicate | Verdict::Stale => Some(State::Applied),
+        Verdict::Unhandled => Some(State::Ignored),
+        Verdict::New
+        | Verdict::Transient
+        | Verdict::Permanent
+        | Verdict::TooOld
+        | Verdict::NotStarted
+        | Verdict::NoAnswer
+        | Verdict::Other(_) => None,
+    }
+}
+
 /// Returns the state of an event that the consumer's dry run has not settled.
-fn decide(consumer: &Function, reach: Reach, answer: &Expected, records: &Records, age: Option<Doubt>) -> State {
+fn decide(consumer: &Function, reach: Reach, answer: &Answer, records: &Records, age: Option<Doubt>) -> State {
     if let Some(at) = records.applied_at {
         // Only the consumer knows whether an operator has finished such an event.
         if is_in_restore_span(consumer, at) && !answer.is_unanswered() {
             return State::LostInRestore;
         }
         // The consumer rejects an event whose inbox row has other content. Without an edit, two events have one id.
-        if records.was_edited || !answer.is_rejected() {
+        if records.was_edited || answer.verdict != Verdict::Permanent {
             return State::Applied;
         }
     }

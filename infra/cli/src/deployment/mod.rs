@@ -4,6 +4,7 @@
 
 pub(crate) mod address;
 pub(crate) mod alarms;
+pub(crate) mod answer;
 pub(crate) mod audit;
 pub(crate) mod aws;
 pub(crate) mod cases;

@@ -142,8 +142,7 @@ impl<'a> Plan<'a> {
         if answer.is_unanswered() {
             self.aws.gaps.add(format!("{who} did not say what it will do: {}", answer.cause()));
         }
-        let result = if answer.is_new() { "new" } else { &answer.verdict };
-        count_in(&mut replayed.forecasts, who, result, event, &answer.error);
+        count_in(&mut replayed.forecasts, who, answer.verdict.name(), event, &answer.error);
     }
 
     /// Says which events of a batch are sent. They are judged again, because the forecast can be hours old.

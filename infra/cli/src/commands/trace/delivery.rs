@@ -13,6 +13,7 @@ use super::story::{Step, What};
 use crate::commands::events::{Events, aggregate};
 use crate::commands::repair;
 use crate::deployment::address::Address;
+use crate::deployment::answer::Verdict;
 use crate::deployment::aws::Aws;
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::judge::{Doubt, Judge, Judgement, State};
@@ -114,7 +115,7 @@ impl Delivery<'_> {
         if answer.is_unanswered() && self.consumer.setting("INBOX_TABLE").is_none() {
             return Some(step(What::NoRecord, NO_RECORDS));
         }
-        let record = if answer.is_new() { "not applied" } else { "no inbox row" };
+        let record = if answer.verdict == Verdict::New { "not applied" } else { "no inbox row" };
         let advice = format!("send {} what it has not applied; {}:", self.consumer.owner(), repair::ONLY_LOOKS_LOST);
         Some(self.in_queue(record, vec![advice, self.replay(outbox, event)]).await)
     }
