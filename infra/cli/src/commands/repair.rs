@@ -2,7 +2,6 @@
 
 use super::events::Events;
 use crate::deployment::connections::{Broken, Connections, Outbox};
-use crate::deployment::judge::Doubt;
 use crate::deployment::system::{Function, System};
 use crate::shell::option;
 
@@ -37,9 +36,4 @@ pub(crate) fn subscribe(who: &str, broken: &Broken) -> String {
 /// Names the consumers whose only topic is gone.
 pub(crate) fn cut_off(system: &System, connections: &Connections) -> Vec<String> {
     connections.cut_off(system).iter().map(|(consumer, broken)| subscribe(system.label(consumer), broken)).collect()
-}
-
-/// Returns the gap of an answer in which it is unknown whether a consumer should have got events.
-pub(crate) fn unsure_of_filter(who: &str, doubt: Doubt) -> String {
-    format!("{who} has not applied an event that {}", doubt.text())
 }

@@ -18,6 +18,7 @@ use super::audit;
 use super::aws::Aws;
 use super::connections::{Connections, Outbox};
 use super::dry_run;
+use super::gaps::Gaps;
 use super::invoker::Invoker;
 use super::occupied::Partitions;
 use super::subscriptions::Reach;
@@ -116,6 +117,16 @@ impl Doubt {
             Self::UnreadSubscription | Self::UnevaluatedFilter | Self::Transformed => false,
             Self::Edited | Self::OlderThan(_) | Self::NoKey | Self::UnreadRecords => true,
         }
+    }
+
+    /// Gives the doubt its weight in the exit status. Returns whether it needs a person, or else notes a gap if it can hide a loss.
+    pub(crate) fn weigh(self, who: &str, consumer: &Function, outbox: &Outbox, gaps: &Gaps) -> bool {
+        // A new subscriber has many doubts about another service's events, and has lost nothing.
+        let counts = outbox.is_selected || !outbox.is_foreign_to(consumer);
+        if counts && !self.may_be_applied() {
+            gaps.add(format!("{who} has not applied an event that {}", self.text()));
+        }
+        counts && self.may_be_applied()
     }
 
     /// Returns the doubt with its cause.

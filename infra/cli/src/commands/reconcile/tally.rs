@@ -127,14 +127,7 @@ impl<'a> Tally<'a> {
             }),
         }
 
-        if !outbox.has_decisive_doubts(consumer) {
-            None
-        } else if doubt.may_be_applied() {
-            Some("may have been applied".to_owned())
-        } else {
-            self.aws.gaps.add(repair::unsure_of_filter(who, doubt));
-            None
-        }
+        doubt.weigh(who, consumer, outbox, &self.aws.gaps).then(|| "may have been applied".to_owned())
     }
 
     fn add_difference(&mut self, event: &StoredEvent, consumer: &str, state: String) {

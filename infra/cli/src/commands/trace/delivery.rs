@@ -121,14 +121,11 @@ impl Delivery<'_> {
     }
 
     fn doubtful(&self, outbox: &Outbox, doubt: Doubt) -> Step {
-        let (who, is_decisive) = (self.consumer.owner(), outbox.has_decisive_doubts(self.consumer));
+        let who = self.consumer.owner();
         let mut step = Step::new(None, who, What::Doubtful, format!("it {}", doubt.text()));
-        if is_decisive && doubt.may_be_applied() {
+        if doubt.weigh(who, self.consumer, outbox, &self.aws.gaps) {
             step.next.push(format!("no replay is printed for the doubtful events of {who}; {}", doubt.check()));
             return step;
-        }
-        if is_decisive {
-            self.aws.gaps.add(repair::unsure_of_filter(who, doubt));
         }
         Step { detail: format!("{}; {}", step.detail, doubt.check()), ..step }
     }

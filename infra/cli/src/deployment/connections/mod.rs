@@ -85,11 +85,6 @@ impl Outbox {
         consumer.own_tables().all(|table| !self.tables.contains(table))
     }
 
-    /// Returns whether doubts about its events count for the exit status. A new subscriber has many, and has lost nothing.
-    pub(crate) fn has_decisive_doubts(&self, consumer: &Function) -> bool {
-        self.is_selected || !self.is_foreign_to(consumer)
-    }
-
     /// Returns whether the event with this key is of one of its sources, or `None` if these are unknown.
     pub(crate) fn has_source_of(&self, key: &str) -> Option<bool> {
         let id = key.split_once('#').map_or(key, |(_, id)| id);
