@@ -214,6 +214,14 @@ class Applications(unittest.TestCase):
         allowed, _ = self.policy(names.queues["charge-order"])["Statement"]
         self.assertEqual(allowed["Condition"]["ArnEquals"]["aws:SourceArn"], before.topics["events"])
 
+    def test_after_a_switch_back_each_fifo_queue_keeps_an_alarm(self):
+        fifo = self.apply(stack.deploy, "back", TEMPLATE.replace("Fifo: 'false'", "Fifo: 'true'"))
+        self.apply(stack.update, "back", TEMPLATE)
+
+        watched = set(self.aws["cloudwatch"].get_paginator("describe_alarms").paginate().search("MetricAlarms[].Dimensions[].Value"))
+        for url in (fifo.queues["charge-order-fifo"], fifo.dlqs["charge-order-fifo"]):
+            self.assertIn(url.rpartition("/")[2], watched)
+
     def test_a_parameter_names_the_fifo_queues_and_keeps_the_standard_ones(self):
         before, name = self.apply(stack.deploy, "named", TEMPLATE), "n" * 71
         text = TEMPLATE.replace("Fifo: 'false'", "Fifo: 'true'").replace("EventTypes: OrderPlaced", f"FifoQueueName: {name}")

@@ -589,9 +589,12 @@ Resources:
       Dimensions: [{ Name: QueueName, Value: !GetAtt FifoQueue.QueueName }],
       Statistic: Maximum, ComparisonOperator: GreaterThanThreshold, Threshold: 60000, Period: 300, EvaluationPeriods: 1,
       TreatMissingData: notBreaching, AlarmActions: [!If [SharesAlarmTopic, !Select [5, !Ref Shared], !Ref AlarmTopic]] }
+  # It stays with its queue too.
   FifoDlqAlarm:
     Type: AWS::CloudWatch::Alarm
     Condition: IsFifo
+    DeletionPolicy: Retain
+    UpdateReplacePolicy: Retain
     Properties: {
       AlarmDescription: !Sub '${Name} crashes, or cannot write to its quarantine table. Run: oncebox status',
       Namespace: AWS/SQS, MetricName: ApproximateNumberOfMessagesVisible, Dimensions: [{ Name: QueueName, Value: !GetAtt FifoDlq.QueueName }],
