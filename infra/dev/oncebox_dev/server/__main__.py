@@ -5,7 +5,19 @@ from pathlib import Path
 
 from ministack.app import main
 
-from . import corrections, deployments, development, dynamodb_writes, iam, metrics, openapi, resource_settings, sns_filters, wrong_keys
+from . import (
+    corrections,
+    deployments,
+    development,
+    dynamodb_writes,
+    iam,
+    metrics,
+    openapi,
+    resource_settings,
+    sns_filters,
+    template_urls,
+    wrong_keys,
+)
 
 if __name__ == "__main__":
     iam.install()
@@ -15,6 +27,7 @@ if __name__ == "__main__":
     openapi.install()
     resource_settings.install()
     sns_filters.install()
+    template_urls.install()
     if os.environ.get("JOURNAL"):
         development.install()
         wrong_keys.install()
