@@ -258,6 +258,11 @@ check-services: $(if $(NO_BUILD),,build) ## lose events between two services, an
 	cd infra/local && ../../.local/emulator/bin/python -m unittest tests.subscriber_test
 	cd infra/local && NO_BUILD=1 ../../.local/emulator/bin/python -m tests.services_test
 
+.PHONY: check-deletion
+check-deletion: ## deploy two stages with sam, and delete one as the manual says, which needs the AWS CLI
+	$(VENV) emulator sam
+	cd infra/local && ../../.local/emulator/bin/python -m unittest tests.deletion_test
+
 .PHONY: check-recipes
 check-recipes: build ## follow the manual in a new project: publishing directly, API Gateway, and a copy of the ticket shop
 	$(VENV) emulator runner
