@@ -9,6 +9,7 @@ mod limits;
 mod lists;
 mod logins;
 mod mistakes;
+mod read_only;
 mod repeats;
 mod restores;
 mod sameness;

@@ -52,7 +52,11 @@ pub(crate) async fn place(commit: Commit, State(orders): State<Table>, JsonBody(
         .await
 }
 
-async fn show(reads: Reads, State(orders): State<Table>, Path(id): Path<String>) -> Result<Json<Order>, ApiError> {
+pub(crate) async fn show(
+    reads: Reads,
+    State(orders): State<Table>,
+    Path(id): Path<String>,
+) -> Result<Json<Order>, ApiError> {
     reads.get_item(&orders, id).await?.map(Json).ok_or(ApiError::new(404, "there is no such order"))
 }
 

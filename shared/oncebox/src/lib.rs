@@ -68,6 +68,7 @@
 //!
 //! * [`Commit::run`] commits once for each `Idempotency-Key`. A client that repeats its request gets the first response.
 //! * [`Caller`] says who sent the request.
+//! * A router that only reads needs no outbox: use [`Env::read_only_router`].
 //! * Without HTTP, use [`Env::producer`] and [`Outbox::commit`](outbox::Outbox::commit).
 //! * Two more functions publish the committed events: [`Env::relay`] and [`Env::sweeper`].
 //!

@@ -29,7 +29,8 @@ impl Given {
         self.consumer(|kit| kit.wire_consumer(wire))
     }
 
-    /// Wires the producer or router under test, as [`function`](Self::function) wires a consumer.
+    /// Wires the producer or router under test, as [`function`](Self::function) wires a consumer. The router can also be
+    /// one that only reads.
     ///
     /// # Panics
     /// Panics if the function is of another kind, or if it would not start.

@@ -13,14 +13,15 @@ use crate::consumer::{self, Builder};
 #[cfg(feature = "relay")]
 use crate::relay::{self, Relay, Sweeper};
 
-/// What [`run`](crate::run) serves: the result of [`Env::consumer`], [`Env::producer`], `Env::router`, [`Env::relay`],
-/// [`Env::sweeper`] or [`Env::serve`]. A `Result` or a future of one is a `Function` too.
+/// What [`run`](crate::run) serves: the result of [`Env::consumer`], [`Env::producer`], `Env::router`,
+/// `Env::read_only_router`, [`Env::relay`], [`Env::sweeper`] or [`Env::serve`]. A `Result` or a future of one is a
+/// `Function` too.
 ///
 /// Write `-> impl Function`. `M` is inferred, and you cannot implement this trait.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a function that oncebox can run",
-    note = "return `env.consumer(…).on(…)` without `.build()`, or `env.producer(…)`, `env.router(…)`, `env.relay()`, \
-            `env.sweeper()` or `env.serve(…)`"
+    note = "return `env.consumer(…).on(…)` without `.build()`, or `env.producer(…)`, `env.router(…)`, \
+            `env.read_only_router(…)`, `env.relay()`, `env.sweeper()` or `env.serve(…)`"
 )]
 pub trait Function<M = ()>: Prepare<M> {}
 

@@ -9,7 +9,7 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use jiff::Timestamp;
 
-use super::layer::{Exchange, RequestProgress};
+use super::layer::{Exchange, RequestProgress, Writer};
 use super::size::{LATER_HEADERS, MAX_PAYLOAD, payload_bytes};
 use super::stored;
 use crate::effect::Reads;
@@ -56,6 +56,7 @@ use crate::telemetry::Mistake;
 #[must_use = "nothing is committed until you call run"]
 pub struct Commit {
     exchange: Arc<Exchange>,
+    writer: Arc<Writer>,
     is_key_required: bool,
     window: Option<Duration>,
     on_error: Option<Box<dyn Fn(CommitError) -> Response + Send + Sync>>,
@@ -66,11 +67,12 @@ impl<S: Sync> FromRequestParts<S> for Commit {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         let exchange = Exchange::of(parts)?;
+        let writer = Arc::clone(exchange.api.writer()?);
         if let Some(first) = lock(&exchange.first).take() {
             return Err(ApiError::response(first));
         }
         *lock(&exchange.progress) = RequestProgress::Extracted;
-        Ok(Self { exchange, is_key_required: true, window: None, on_error: None })
+        Ok(Self { exchange, writer, is_key_required: true, window: None, on_error: None })
     }
 }
 
@@ -107,7 +109,7 @@ impl Commit {
                 transaction.response().filter(|_| is_unauthorized).map(|own| (own.clone(), has_writes));
             Ok((transaction, response))
         };
-        let result = match self.exchange.api.outbox.decide_and_commit(&self.exchange.reads, prepare).await {
+        let result = match self.writer.outbox.decide_and_commit(&self.exchange.reads, prepare).await {
             Ok(response) => Ok(response),
             Err(failure) => {
                 let unauthorized = lock(unauthorized).take();
@@ -170,13 +172,13 @@ impl Commit {
     /// Returns an id for a new entity: a UUID of version 7. A repeated request gets the first response, with the first id.
     #[must_use]
     pub fn new_id(&self) -> String {
-        self.exchange.api.outbox.database.new_id().to_string()
+        self.writer.outbox.database.new_id().to_string()
     }
 
     /// Returns the time, which tests control.
     #[must_use]
     pub fn now(&self) -> Timestamp {
-        self.exchange.api.outbox.database.now()
+        self.writer.outbox.database.now()
     }
 
     fn request(&self) -> Result<Option<IdempotentRequest>, ApiError> {
@@ -203,7 +205,7 @@ impl Commit {
         unauthorized: Option<(StoredResponse, bool)>,
     ) -> Result<Response, ApiError> {
         let is_login = matches!(&failure, NotDecided::Refused(error) if error.is_unauthorized());
-        let failure = self.exchange.api.outbox.explain(failure, request.filter(|_| !is_login)).await;
+        let failure = self.writer.outbox.explain(failure, request.filter(|_| !is_login)).await;
         if let (NotDecided::Repeated(repeated), Some((own, has_writes))) = (&failure, unauthorized) {
             let keeps_refusal = match repeated {
                 // The first request can have been refused in the same way, and is then replayed.

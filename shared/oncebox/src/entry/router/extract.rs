@@ -94,9 +94,10 @@ impl<S: Sync> FromRequestParts<S> for Reads {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         let exchange = Exchange::of(parts)?;
-        let database = exchange.api.outbox.database.clone();
-        // A route for `GET` can read a whole table, which is too much to remember.
-        Ok(if parts.method.is_safe() { Self::new(database) } else { Self::for_run(database, exchange.reads.clone()) })
+        let database = exchange.api.database.clone();
+        // A route that only reads can read a whole table, which is too much to remember.
+        let only_reads = parts.method.is_safe() || !exchange.api.can_commit();
+        Ok(if only_reads { Self::new(database) } else { Self::for_run(database, exchange.reads.clone()) })
     }
 }
 

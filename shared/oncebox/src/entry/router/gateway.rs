@@ -16,6 +16,7 @@ use lambda_runtime::{Context, Diagnostic, LambdaEvent, service_fn};
 use percent_encoding::utf8_percent_encode;
 use serde_json::{Map, Value, json};
 
+use super::layer::Api;
 use super::origin::RequestOrigin;
 use super::size::{MAX_PAYLOAD, payload_bytes};
 use crate::entry::caller::Peer;
@@ -37,6 +38,7 @@ impl Env {
     ///
     /// `name` begins the keys of its inbox rows, so it must stay the same and differ from every consumer's. The settings are
     /// `INBOX_TABLE`, `OUTBOX_TABLE` and `ROUTES`. The source of its events is `EVENT_SOURCE`, or else `name`.
+    /// If no route takes `Commit`, use [`read_only_router`](Self::read_only_router), which needs none of these settings.
     ///
     /// # Examples
     /// ```no_run
@@ -57,9 +59,43 @@ impl Env {
     /// ```
     #[must_use]
     pub fn router(&self, name: &str, router: Router) -> impl Function + use<> {
+        let outbox = self.outbox_of_api(name);
+        if !self.read(|settings| settings.is_set("OUTBOX_TABLE") && settings.is_set("INBOX_TABLE")) {
+            let remedy = "if no route takes Commit, use env.read_only_router, which needs no inbox, outbox or ROUTES";
+            self.mistakes().add(remedy.to_owned());
+        }
+        self.gateway(outbox.router(name, router))
+    }
+
+    /// Returns an axum router that only reads as a function, for a REST API, an HTTP API or a function URL. Its routes can
+    /// take [`Reads`](crate::effect::Reads) and [`Caller`](crate::Caller), and return an [`ApiError`].
+    ///
+    /// It needs neither an inbox nor an outbox, but only the settings of your tables and the permission to read them. A
+    /// route that takes [`Commit`](crate::Commit) answers with status 500, and logs that it needs [`router`](Self::router).
+    ///
+    /// # Examples
+    /// ```no_run
+    /// use axum::extract::{Path, State};
+    /// use axum::routing::get;
+    /// use axum::{Json, Router};
+    /// use oncebox::prelude::*;
+    ///
+    /// # #[derive(serde::Serialize, serde::Deserialize)] struct Account { balance_cents: i64 }
+    /// async fn show(reads: Reads, State(accounts): State<Table>, Path(id): Path<String>) -> Result<Json<Account>, ApiError> {
+    ///     reads.get_item(&accounts, id).await?.map(Json).ok_or(ApiError::new(404, "there is no such account"))
+    /// }
+    ///
+    /// let routes = Router::new().route("/accounts/{id}", get(show));
+    /// oncebox::run(|env| env.read_only_router(routes.with_state(env.table("ACCOUNTS_TABLE", ["account_id"]))))
+    /// ```
+    #[must_use]
+    pub fn read_only_router(&self, router: Router) -> impl Function + use<> {
+        self.gateway(Api::read_only(self.database()).wrap(router))
+    }
+
+    fn gateway(&self, router: Router) -> Gateway {
         // `with_state` builds the routes now, and not for each request.
-        let router = self.outbox_of_api(name).router(name, router).with_state(());
-        Gateway { router, on_failed: self.on_failed_request() }
+        Gateway { router: router.with_state(()), on_failed: self.on_failed_request() }
     }
 }
 

@@ -15,6 +15,7 @@ use futures::{FutureExt, StreamExt, stream};
 use lambda_http::request::RequestContext;
 
 use super::stored;
+use crate::dynamodb::Database;
 use crate::dynamodb::guard::{Run, read_log};
 use crate::entry::caller::Peer;
 use crate::entry::problem::{ApiError, Kind, USES_KEY};
@@ -27,6 +28,9 @@ use crate::sync::lock;
 
 /// Bytes of a body that is compared with that of a repeated request. Lambda accepts no larger event.
 const MAX_BODY: usize = 6 * 1024 * 1024;
+
+const ONLY_READS: &str = "the route takes Commit, but env.read_only_router cannot commit; take Reads instead, or use \
+    env.router and set INBOX_TABLE, OUTBOX_TABLE and ROUTES";
 
 /// The headers that belong to a refusal. Its others come from middleware such as CORS, so a replay keeps them.
 const OF_THE_REFUSAL: [&str; 13] = [
@@ -51,11 +55,40 @@ impl Outbox {
     ///
     /// `name` begins the keys of its inbox rows, so the outbox needs an [inbox](Self::inbox). Add all routes and layers first.
     pub fn router<S: Clone + Send + Sync + 'static>(&self, name: &str, router: Router<S>) -> Router<S> {
-        router.layer(from_fn_with_state(Arc::new(Api { name: name.to_owned(), outbox: self.clone() }), handle))
+        let writer = Arc::new(Writer { name: name.to_owned(), outbox: self.clone() });
+        Api { database: self.database.clone(), writer: Some(writer) }.wrap(router)
     }
 }
 
+/// What all requests of a router share.
 pub(super) struct Api {
+    pub(super) database: Database,
+    /// `None` in a router that only reads.
+    writer: Option<Arc<Writer>>,
+}
+
+impl Api {
+    pub(super) fn read_only(database: Database) -> Self {
+        Self { database, writer: None }
+    }
+
+    /// Puts the middleware around `router`.
+    pub(super) fn wrap<S: Clone + Send + Sync + 'static>(self, router: Router<S>) -> Router<S> {
+        router.layer(from_fn_with_state(Arc::new(self), handle))
+    }
+
+    pub(super) fn can_commit(&self) -> bool {
+        self.writer.is_some()
+    }
+
+    pub(super) fn writer(&self) -> Result<&Arc<Writer>, ApiError> {
+        self.writer.as_ref().ok_or_else(|| ONLY_READS.into())
+    }
+}
+
+/// What a router needs to commit.
+pub(super) struct Writer {
+    /// Begins the keys of the router's inbox rows.
     name: String,
     pub(super) outbox: Outbox,
 }
@@ -66,7 +99,8 @@ pub(super) struct Exchange {
     pub(super) method: Method,
     /// Whether the response goes to Lambda, which limits its size.
     pub(super) is_for_lambda: bool,
-    /// The values of the header `Idempotency-Key`, joined with commas as an HTTP API joins them.
+    /// The values of the header `Idempotency-Key`, joined with commas as an HTTP API joins them. A router that only
+    /// reads ignores the header.
     key: Option<String>,
     /// What a repeated request must have in common with this one, or `None` without a key or with too large a body.
     content: Option<Content<Bytes>>,
@@ -94,7 +128,10 @@ pub(super) enum RequestProgress {
 impl Exchange {
     pub(super) fn of(parts: &Parts) -> Result<Arc<Self>, ApiError> {
         let exchange = parts.extensions.get::<Arc<Self>>().cloned();
-        Ok(exchange.ok_or("the router has no outbox; pass it to env.router or outbox.router after its last route")?)
+        Ok(exchange.ok_or(
+            "the router has no outbox; pass it to env.router or outbox.router after its last route, or to \
+             env.read_only_router if it only reads",
+        )?)
     }
 
     pub(super) fn has_key(&self) -> bool {
@@ -103,7 +140,7 @@ impl Exchange {
 
     pub(super) fn request(&self) -> Result<IdempotentRequest, ApiError> {
         let key = parse_key(self.key.as_deref().ok_or_else(missing_key)?)?;
-        let (api, sender) = (&self.api.name, lock(&self.sender));
+        let (api, sender) = (&self.api.writer()?.name, lock(&self.sender));
         match (&*lock(&self.identity), &self.content) {
             (Some(identity), _) => Ok(IdempotentRequest::new(api, sender.scope()?, &key, identity)),
             (None, Some(content)) => Ok(content.request(api, sender.scope()?, &key)),
@@ -134,7 +171,7 @@ impl Exchange {
     /// Returns the first response, if the route has answered a committed request with `status` instead.
     async fn find_first(&self, status: StatusCode) -> Option<Response> {
         let request = self.can_be_repeated(status).then(|| self.request().ok())??;
-        let first = match self.api.outbox.find_request(&request).await {
+        let first = match self.api.writer().ok()?.outbox.find_request(&request).await {
             Ok(Some(RepeatedRequest::Same(first))) => stored::replay(first, &self.method).map_err(ApiError::from),
             Ok(Some(RepeatedRequest::Lost)) => Err(CommitError::RequestLost.into()),
             Ok(_) => return None,
@@ -145,15 +182,16 @@ impl Exchange {
 }
 
 async fn handle(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
-    let uses_key = !request.method().is_safe() && request.headers().contains_key(KEY_HEADER);
+    let uses_key = api.can_commit() && !request.method().is_safe() && request.headers().contains_key(KEY_HEADER);
     let response = USES_KEY.scope(uses_key, respond(Arc::clone(&api), request, next));
-    api.outbox.database.reporting(read_log::begin(response)).await
+    api.database.reporting(read_log::begin(response)).await
 }
 
 async fn respond(api: Arc<Api>, request: Request, next: Next) -> Response {
     let (mut parts, body) = request.into_parts();
     let keys = parts.headers.get_all(KEY_HEADER).iter();
     let key = keys.map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned()).reduce(|all, key| all + "," + &key);
+    let key = key.filter(|_| api.can_commit());
     let (whole, body) = if key.is_some() { buffer(body).await } else { (None, body) };
     let exchange = Arc::new(Exchange {
         api,

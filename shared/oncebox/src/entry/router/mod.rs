@@ -4,6 +4,8 @@
 //! [`Commit::run`] stores the response in the transaction, and answers a repeated request. If the request is refused
 //! before it gets there, the layer looks for the first response. It then sends the request through the middleware again, and the
 //! extractor `Commit` answers with that response. `gateway` converts Lambda's events and responses.
+//!
+//! A router that only reads has the same layer without an outbox, and its extractor `Commit` fails.
 
 mod commit;
 mod extract;
