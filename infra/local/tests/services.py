@@ -247,7 +247,7 @@ def finish(emulator, figures, zeros, least_repaired, **least):
     """Prints the figures as the last line, and fails if one misses its target. `least` has the minimum of further figures."""
     least = {"repaired": least_repaired} | least
     missed = [name for name in zeros if figures[name]] + [name for name in least if figures[name] < least[name]]
-    print(f"The output of every command is in {emulator.log.with_name('commands.log').relative_to(ROOT)}.")
+    print(f"The output of every command is in {emulator.log.with_name('commands.log')}.")
     print(f"Missed: {', '.join(missed)}" if missed else "Passed")
     print(json.dumps({name: figures[name] for name in (*zeros, *least, "replays")}), flush=True)
     sys.exit(bool(missed))
