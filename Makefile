@@ -243,6 +243,11 @@ check-localstack: $(if $(NO_BUILD),,build) ## deploy projects to LocalStack with
 	$(VENV) emulator runner
 	cd infra/local && ../../.local/emulator/bin/python -m tests.on_localstack_test --verbose $(ONLY)
 
+.PHONY: check-changes
+check-changes: $(if $(NO_BUILD),,build) ## follow the recipes for a running system under traffic, and count the effects: ONLY=move,fifo, SABOTAGE=only-waiting, NO_BUILD=1
+	$(VENV) emulator
+	@cd infra/local && ../../.local/emulator/bin/python -m tests.changes_test
+
 .PHONY: check-routes
 check-routes: $(if $(NO_BUILD),,build) ## send a new project's events to a topic, a queue and an event bus: STACK=localstack, NO_BUILD=1
 	$(VENV) emulator runner sam

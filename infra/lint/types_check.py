@@ -7,7 +7,7 @@ from pathlib import Path
 
 
 def is_source(file: Path) -> bool:
-    is_test = file.stem.startswith("test_") or file.stem.endswith("_test") or file.match("infra/local/tests/*")
+    is_test = file.stem.startswith("test_") or file.stem.endswith("_test") or "infra/local/tests/" in file.as_posix()
     return file.suffix == ".py" and not is_test
 
 
