@@ -121,3 +121,11 @@ fn the_test_event_of_s3_is_acknowledged() {
     let test = json!({"Service": "Amazon S3", "Event": "s3:TestEvent", "Bucket": "uploads"});
     uploads().when_batch([message(&test), message(&test).in_notification()]).then_retried([]).then_nothing_written();
 }
+
+#[test]
+fn a_constant_source_recognises_a_partners_event_from_another_destination() {
+    let copies = [("b-1", "aws.partner/stripe.com/ed_1"), ("b-2", "aws.partner/stripe.com/ed_2")];
+    decoding([decode::event_bridge().source(decode::constant("stripe")).id("/detail/eventId")])
+        .when_batch(copies.map(|(bus_id, source)| message(&on_event_bus(bus_id, source, &plain("e-1", Pay)))))
+        .then_verdicts(["applied", "duplicate"]);
+}

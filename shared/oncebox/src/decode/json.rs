@@ -89,6 +89,10 @@ pub fn json(source: impl Into<String>) -> Json {
 /// | CloudWatch alarm state, schedules | Alarm or rule, and time |
 ///
 /// If a decoder with an `id` gets one of these events without that id, it logs a warning and uses these fields.
+///
+/// A partner's source, such as `aws.partner/stripe.com/ed_1`, contains the id of one destination, so an event that arrives
+/// through two destinations would be applied twice. Give a partner's events a constant source from the start:
+/// `.source(constant("stripe"))`. If you change the source later, copies of earlier events are applied again.
 pub fn event_bridge() -> Json {
     let decoder = json("").source("/source").event_type("/detail-type").time("/time").data("/detail");
     Json { is_event_bridge: true, ..decoder }
@@ -115,7 +119,7 @@ impl Json {
         Self { data: field.into(), ..self }
     }
 
-    /// Takes the source from the message, for producers whose ids can overlap.
+    /// Sets the source: a field of the message, for producers whose ids can overlap, or a [constant](super::constant).
     pub fn source(self, field: impl Into<Field>) -> Self {
         Self { source: field.into(), ..self }
     }
