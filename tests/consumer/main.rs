@@ -18,6 +18,7 @@ mod event_age;
 mod expired_signatures;
 mod failing_dynamodb;
 mod fifo_groups;
+mod final_discards;
 mod fixture;
 mod folded_reads;
 mod folded_sources;

@@ -6,6 +6,8 @@ use std::sync::{Mutex, mpsc};
 use std::time::Duration;
 
 use lambda_runtime::{Context, Diagnostic, LambdaEvent};
+use oncebox::consumer::Consumer;
+use oncebox::time::Deadline;
 use oncebox_testing::{MemoryStore, database};
 use oncebox_tests::Capture;
 use serde_json::value::{RawValue, to_raw_value};
@@ -21,6 +23,13 @@ fn invocation(payload: &Value) -> LambdaEvent<Box<RawValue>> {
     let mut context = Context::default();
     context.deadline = (database(MemoryStore::new()).now() + TIMEOUT).as_millisecond().try_into().unwrap();
     LambdaEvent::new(to_raw_value(payload).unwrap(), context)
+}
+
+/// Invokes the function as the command-line tool does.
+pub(crate) async fn ask(consumer: &Consumer, request: &Value, deadline: Deadline) -> Value {
+    let mut event = invocation(request);
+    event.context.deadline = deadline.instant().as_millisecond().try_into().unwrap();
+    json!(consumer.clone().into_service().oneshot(event).await.unwrap())
 }
 
 /// The ids of the messages are their positions. They name no queue, so the consumer does not call SQS.

@@ -6,8 +6,10 @@ use oncebox::event::{Event, Message};
 use oncebox::quarantine::Reason;
 use oncebox_testing::{SqsMessage, number};
 use oncebox_tests::Capture;
+use serde_json::json;
 
 use crate::fixture::{Payment, RETRY_WINDOW, builder, given, handle, payments};
+use crate::service::ask;
 use crate::single_writes::Changed;
 use crate::system::{System, assert_permanent, event, key};
 
@@ -76,4 +78,20 @@ async fn an_applied_event_is_a_duplicate_for_a_version_that_cannot_handle_it() {
     for version in [builder(), builder().on(fails)] {
         assert_eq!(system.predict_and_deliver(&version.build().unwrap(), &event(1)).await, Verdict::Duplicate);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_tool_learns_that_an_item_waits_for_an_ignored_event() {
+    let system = System::new();
+    let consumer = old_version(&system).inbox("inbox").ignore(["Payment"]).build().unwrap();
+    let request = json!({"dry_run": [event(1), event(2)]});
+    let answers = async || ask(&consumer, &request, system.deadline()).await["dry_run"].take();
+    let (missing, passed) = (json!({"verdict": "applied"}), json!({"verdict": "unhandled"}));
+
+    let first = answers().await;
+    assert_eq!((&first[0], &first[1]["verdict"]), (&missing, &json!("transient")));
+    system.deliver(&consumer, &event(1)).await;
+    assert_eq!(answers().await, json!([passed, missing]));
+    system.deliver(&consumer, &event(2)).await;
+    assert_eq!(answers().await, json!([passed, passed]));
 }

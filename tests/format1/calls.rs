@@ -9,7 +9,7 @@ use oncebox::effect::Effects;
 use oncebox::event::Message;
 use oncebox::http::{Config, HttpCall, OnUnknown, Provider, Request, Response};
 use oncebox::inbox::InboxTable;
-use oncebox::operations::{PendingCalls, Resolution};
+use oncebox::operations::{PendingCalls, Resolution, final_discard};
 use oncebox_testing::{ProviderResult, ScriptedTransport};
 use oncebox_tests::{Dynoxide, MiniStack, Paid};
 
@@ -150,5 +150,19 @@ async fn a_pending_call_is_not_continued_at_another_url_or_by_another_event() {
         assert_eq!(system.deliver(payment(&system, &transport, url), message("lost")).await.name(), "unknown");
     }
     assert_eq!(system.deliver(payment(&system, &transport, URL), &with_other_data("lost")).await.name(), "permanent");
+    assert!(transport.requests().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_final_discard_ends_a_call_and_makes_a_copy_a_duplicate() {
+    let (system, transport) = (System::in_memory().await, ScriptedTransport::default());
+    let payment = || payment(&system, &transport, URL);
+    let request =
+        final_discard::Request::commit(&system.quarantined("payment", "unknown").await.unwrap().message).unwrap();
+    for was_discarded in [false, true] {
+        let report = payment().build().unwrap().answer_final_discard(&request, system.deadline()).await.unwrap();
+        assert_eq!((report.events[0].was_discarded, report.events[0].call.is_some()), (was_discarded, true));
+    }
+    assert_eq!(system.deliver(payment(), message("unknown")).await, Verdict::Duplicate);
     assert!(transport.requests().is_empty());
 }

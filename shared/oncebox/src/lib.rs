@@ -221,6 +221,8 @@ pub mod event;
 pub mod fault;
 #[cfg(not(feature = "fault-injection"))]
 mod fault;
+#[cfg(feature = "consumer")]
+mod final_discard;
 mod format1;
 #[cfg(feature = "http")]
 pub mod http;

@@ -17,6 +17,12 @@ pub use crate::quarantine::table::{Entry, EntryKey, Quarantine, QuarantineError}
 pub use crate::relay::replay::{RedriveError, Replay, Replayed, Selection};
 pub use crate::telemetry::report::MistakeLog;
 
+/// The request and the answers of `oncebox quarantine discard --final`. This is not a stable interface.
+#[doc(hidden)]
+pub mod final_discard {
+    pub use crate::final_discard::{Answer, Call, Cause, Event, Refusal, Report, Request};
+}
+
 /// Sorts the events of one entity as a FIFO consumer does. `numbered` returns the sequence and the time of an event.
 ///
 /// The CLI orders a redrive with it. This is not a stable interface.

@@ -40,6 +40,7 @@ mod aws;
 mod breaker;
 mod client;
 mod connection;
+mod discard;
 mod error;
 mod execute;
 mod gate;
@@ -53,6 +54,7 @@ pub(crate) mod state;
 
 pub use aws::AwsCallError;
 pub use client::ClientCall;
+pub(crate) use discard::prepare_discard;
 pub use error::CallError;
 pub(crate) use execute::Execution;
 pub(crate) use gate::Gates;

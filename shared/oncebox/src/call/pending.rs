@@ -192,7 +192,12 @@ impl PendingCall {
 
     /// Returns the action that changes the row for an operator. With the new `lease`, a delivery that still works with the
     /// old one cannot change the row.
-    fn repair(&self, update: UpdateExpression, table: &str, lease: &str) -> Result<TransactWriteItem, BuildError> {
+    pub(super) fn repair(
+        &self,
+        update: UpdateExpression,
+        table: &str,
+        lease: &str,
+    ) -> Result<TransactWriteItem, BuildError> {
         let (condition, values) = self.unchanged();
         let update = update.set(names::LEASE, string(lease)).only_if(condition, values);
         Ok(TransactWriteItem::builder().update(update.build(table, self.key())?).build())
@@ -208,7 +213,7 @@ impl PendingCall {
     }
 
     /// Returns the update that removes the customer's data from the row.
-    fn erase(&self, now: i64) -> UpdateExpression {
+    pub(super) fn erase(&self, now: i64) -> UpdateExpression {
         let update = UpdateExpression::default()
             .set(names::DISCARDED_AT, number(now))
             .set(names::EXECUTED, AttributeValue::Bool(self.response.is_some()))

@@ -13,7 +13,8 @@
 //!
 //! `resolve --refused` is `--not-executed` for a call whose stored response is a refusal, so it also ends an `Executed` one.
 //!
-//! A discard erases the request but keeps the row, because operators cannot write the inbox.
+//! A discard erases the request but keeps the row, which stops copies of the event from calling again. A final discard does the same
+//! in the transaction that writes the inbox key, so that a repeated command still reports the call.
 //!
 //! If the handler returns a temporary error for a stored response, the request is repeated while its key is valid.
 //!
@@ -63,8 +64,8 @@ pub enum Advice {
     AskProvider,
     /// Fix the cause of the error, and redrive the message.
     Redrive,
-    /// The call has a response. Let the handler commit its effects and redrive the message, or correct the data and
-    /// discard it. If the response is a refusal, resolve the call as [`Resolution::Refused`].
+    /// The call has a response. Let the handler commit its effects and redrive the message, or discard it finally and
+    /// then correct the data. If the response is a refusal, resolve the call as [`Resolution::Refused`].
     RedriveOrDiscard,
     /// Discard the message, because it is a copy of a discarded event. If it has several events, remove this one by an edit.
     Discard,
@@ -117,12 +118,16 @@ impl PendingCall {
     /// Returns the error that [`PendingCalls::resolve`](super::pending::PendingCalls::resolve) would return.
     pub fn check_resolution(&self, resolution: &Resolution, now: Timestamp) -> Result<(), PendingCallError> {
         self.check_idle(now)?;
-        let was_executed = self.response.is_some() || self.discarded.is_some_and(|discarded| discarded.was_executed);
         match resolution {
-            Resolution::NotExecuted if was_executed => Err(PendingCallError::Executed),
+            Resolution::NotExecuted if self.was_executed() => Err(PendingCallError::Executed),
             Resolution::Executed(_) if self.discarded.is_some() => Err(PendingCallError::Discarded),
             Resolution::NotExecuted | Resolution::Refused | Resolution::Executed(_) => Ok(()),
         }
+    }
+
+    /// Returns whether the call has a response, or had one before it was discarded.
+    pub(super) fn was_executed(&self) -> bool {
+        self.response.is_some() || self.discarded.is_some_and(|discarded| discarded.was_executed)
     }
 
     pub(super) fn check_idle(&self, now: Timestamp) -> Result<(), PendingCallError> {
@@ -223,7 +228,8 @@ impl PendingCall {
         match self.response {
             Some(_) => Verdict::Permanent(format!(
                 "{reason}; the call was carried out by an earlier delivery, but its effects are missing; let the handler \
-                 return the call again and redrive the message, or correct the data and discard it"
+                 return the call again and redrive the message, or give up the event and discard it with --final before \
+                 you correct the data"
             )),
             None => unknown(&format!("{reason}; {NO_RESPONSE}")),
         }

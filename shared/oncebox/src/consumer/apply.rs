@@ -11,7 +11,7 @@ use crate::decode::Decoders;
 use crate::dynamodb::sharing_reads;
 use crate::effect::error::HandlerError;
 use crate::engine::{Attempt, Committer, Delivery, InboxLookup, MAX_INVOCATION, MessageAction, Verdict};
-use crate::event::Malformed;
+use crate::event::{Envelope, Malformed};
 use crate::inbox::{RaisedWindow, Retention, too_old};
 use crate::quarantine::table::Quarantine;
 use crate::time::Deadline;
@@ -50,6 +50,12 @@ impl Processor {
         return self.calls.table.is_some();
         #[cfg(not(feature = "http"))]
         false
+    }
+
+    /// Returns whether the event has no handler, and is acknowledged without one.
+    pub(super) fn ignores(&self, event: &Envelope) -> bool {
+        !self.handlers.contains_key(event.event_type.as_str())
+            && self.unhandled.verdict(event, &self.handlers) == Verdict::Unhandled
     }
 
     /// Runs the event's handler and commits what it returns.
@@ -107,7 +113,7 @@ impl Processor {
     }
 
     /// Returns the verdict of an event whose inbox row may have expired.
-    fn too_old(&self, delivery: &Delivery<'_>, raised: Option<RaisedWindow>) -> Option<Verdict> {
+    pub(super) fn too_old(&self, delivery: &Delivery<'_>, raised: Option<RaisedWindow>) -> Option<Verdict> {
         // An earlier commit must not be forgotten before this one is sent.
         let latest_commit = delivery.deadline.min(Deadline::after(delivery.now, MAX_INVOCATION)).instant();
         // A redo has found its row.

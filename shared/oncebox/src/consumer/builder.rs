@@ -356,6 +356,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// * `oncebox trace` cannot show when an event was applied. It can only ask the consumer whether it was, which
     ///   needs a kept event and `dynamodb:GetItem` on your table.
     /// * `oncebox status` can show an error for 17 minutes after its event was applied.
+    /// * `oncebox quarantine discard --final` is refused, because it relies on the inbox row.
     /// * After a restore, the consumer gets every kept event that its items lack.
     ///
     /// Without inbox rows, the redo after a restore has these limits:

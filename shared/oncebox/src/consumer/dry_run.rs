@@ -20,6 +20,21 @@ use crate::event::{Envelope, Malformed};
 use crate::json::FromFields;
 use crate::time::Deadline;
 
+/// What a delivery would do with an event.
+pub(super) struct Forecast {
+    pub(super) verdict: Verdict,
+    /// Whether it is a duplicate because of a final discard.
+    pub(super) is_discarded: bool,
+    /// Whether it has no handler, so that the verdict is that of advancing its item.
+    is_ignored: bool,
+}
+
+impl From<Verdict> for Forecast {
+    fn from(verdict: Verdict) -> Self {
+        Self { verdict, is_discarded: false, is_ignored: false }
+    }
+}
+
 impl<S: Clone + Send + Sync + 'static> Consumer<S> {
     /// Returns the verdict that each message body would have now, without writing anything or sending HTTP calls.
     ///
@@ -31,11 +46,17 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
     /// verdict of a failed event, if there is one.
     pub async fn dry_run(&self, bodies: impl IntoIterator<Item = &str>, deadline: Deadline) -> Vec<Verdict> {
         let records: Vec<Record<'_>> = bodies.into_iter().map(|body| Record::from_text(body.into())).collect();
-        self.database().reporting(self.dry_run_records(&records, deadline)).await.into_iter().map(of_message).collect()
+        let messages = self.database().reporting(self.dry_run_records(&records, deadline)).await;
+        // A delivery counts an ignored event as unhandled, also if it advances an item.
+        let as_delivered = |forecast| match forecast {
+            Forecast { verdict: Verdict::Applied, is_ignored: true, .. } => Verdict::Unhandled.into(),
+            forecast => forecast,
+        };
+        messages.into_iter().map(|events| of_message(events.into_iter().map(as_delivered).collect()).verdict).collect()
     }
 
     /// Returns the verdicts of each record's events. All events run at the same time, because none writes.
-    pub(super) async fn dry_run_records(&self, records: &[Record<'_>], deadline: Deadline) -> Vec<Vec<Verdict>> {
+    pub(super) async fn dry_run_records(&self, records: &[Record<'_>], deadline: Deadline) -> Vec<Vec<Forecast>> {
         let processor = &self.inner.processor;
         let deadline = deadline.minus(self.inner.response_time);
         let timer = timeout(deadline.remaining(processor.committer.database.now()));
@@ -48,36 +69,41 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
 }
 
 /// Takes the verdicts of one message. An event that is in it twice is applied only the first time.
-fn with_repeats(events: &Events, verdicts: impl Iterator<Item = Verdict>) -> Vec<Verdict> {
+fn with_repeats(events: &Events, forecasts: impl Iterator<Item = Forecast>) -> Vec<Forecast> {
     let mut applied: HashMap<String, &Envelope> = HashMap::new();
-    let correct = |(event, verdict)| match (Result::as_deref(event), verdict) {
-        (Ok(event), Verdict::Applied) => match applied.entry(Envelope::key(event)) {
-            Entry::Occupied(first) if event.contradicts(&first.get().content_hash()) => id_reused(),
-            Entry::Occupied(_) => Verdict::Duplicate,
+    let correct = |(event, forecast): (_, Forecast)| match (Result::as_deref(event), &forecast.verdict) {
+        (Ok(event), Verdict::Applied) if !forecast.is_ignored => match applied.entry(Envelope::key(event)) {
+            Entry::Occupied(first) if event.contradicts(&first.get().content_hash()) => id_reused().into(),
+            Entry::Occupied(_) => Verdict::Duplicate.into(),
             Entry::Vacant(place) => {
                 place.insert(event);
-                Verdict::Applied
+                forecast
             }
         },
-        (_, verdict) => verdict,
+        _ => forecast,
     };
-    events.iter().zip(verdicts).map(correct).collect()
+    events.iter().zip(forecasts).map(correct).collect()
 }
 
 /// Returns the verdict that decides the fate of a message. Of equal ones, the first counts.
-pub(super) fn of_message(verdicts: Vec<Verdict>) -> Verdict {
-    verdicts.into_iter().rev().max_by_key(Verdict::rank).unwrap_or(Verdict::Unhandled)
+pub(super) fn of_message(forecasts: Vec<Forecast>) -> Forecast {
+    let decisive = forecasts.into_iter().rev().max_by_key(|forecast| (forecast.verdict.rank(), forecast.is_discarded));
+    decisive.unwrap_or(Verdict::Unhandled.into())
 }
 
 impl Processor {
-    async fn dry_run(&self, event: &Result<Arc<Envelope>, Malformed>, timer: &Timeout, deadline: Deadline) -> Verdict {
-        match event {
-            Ok(event) => self.isolate(timer.clone(), Box::pin(self.dry_run_event(event, deadline))).await,
-            Err(malformed) => Verdict::Malformed(malformed.to_string()),
-        }
+    async fn dry_run(&self, event: &Result<Arc<Envelope>, Malformed>, timer: &Timeout, deadline: Deadline) -> Forecast {
+        let event = match event {
+            Ok(event) => event,
+            Err(malformed) => return Verdict::Malformed(malformed.to_string()).into(),
+        };
+        let notes = ReceiptNotes::default();
+        let verdict = self.isolate(timer.clone(), Box::pin(self.dry_run_event(event, &notes, deadline))).await;
+        let is_ignored = self.ignores(event);
+        Forecast { verdict, is_discarded: notes.is_discarded.into_inner(), is_ignored }
     }
 
-    async fn dry_run_event(&self, event: &Arc<Envelope>, deadline: Deadline) -> Verdict {
+    async fn dry_run_event(&self, event: &Arc<Envelope>, notes: &ReceiptNotes, deadline: Deadline) -> Verdict {
         let committer = &self.committer;
         let coordinator = Coordinator::idle(&committer.database);
         let delivery = Delivery {
@@ -87,7 +113,7 @@ impl Processor {
             now: committer.database.now(),
             deadline,
             trace: &RecordTrace::start(&committer.consumer, &committer.database, Some(event), None, 1),
-            notes: &ReceiptNotes::default(),
+            notes,
             decision: None,
             turn: &coordinator.turn(None),
             emitted: &Mutex::default(),
@@ -109,8 +135,11 @@ impl Processor {
         // A redo has the time of its first commit.
         let handler = if delivery.loss().is_some() { self.prepare_handler(delivery) } else { handler };
         // Before a delivery quarantines an event, it looks into the inbox too, so an applied event is never too old.
-        if let Some(verdict) = committer.find_in_inbox(delivery.event, delivery.now).await? {
-            return Err(verdict);
+        if let Some(row) =
+            committer.read_row(delivery.event, delivery.now).await?.filter(|row| !committer.may_be_lost(row))
+        {
+            delivery.notes.note_duplicate(&row);
+            return Err(Verdict::Duplicate);
         }
 
         let work = handler?.run(Reads::for_run(committer.database.clone(), delivery.turn.begin_run())).await;
@@ -137,9 +166,11 @@ impl Processor {
         }
     }
 
+    /// Returns `Applied` if the item waits for this event, because its later events cannot be applied without it.
     async fn dry_run_unhandled(&self, delivery: &Delivery<'_>) -> Verdict {
         let Some(next) = self.unhandled.skip(delivery.event) else { return Verdict::Unhandled };
         match self.committer.dry_run(&next, delivery).await {
+            Verdict::Applied => Verdict::Applied,
             verdict if matches!(verdict.action(), MessageAction::Acknowledge) => Verdict::Unhandled,
             verdict => verdict,
         }

@@ -340,6 +340,9 @@ pub(super) trait AnyHandler: Send + Sync {
     /// Returns whether an applied event is forgotten after the inbox window.
     fn forgets(&self) -> bool;
 
+    /// Returns whether the handler can return `UpsertNext`, which waits for earlier events.
+    fn is_ordered(&self) -> bool;
+
     /// Returns whether `data` has the shape of the handler's event type.
     fn accepts(&self, data: &RawValue) -> bool;
 
@@ -379,6 +382,10 @@ where
 {
     fn forgets(&self) -> bool {
         <H::Output as sealed::IntoWork>::FORGETS
+    }
+
+    fn is_ordered(&self) -> bool {
+        <H::Output as sealed::IntoWork>::NEEDS_ON_UNHANDLED
     }
 
     fn accepts(&self, data: &RawValue) -> bool {

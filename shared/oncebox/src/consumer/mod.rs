@@ -32,7 +32,7 @@
 //
 // The rare cases branch off here:
 //
-// * in `service`: the requests of the command-line tool (`tool`, and from there `dry_run` and `redo`)
+// * in `service`: the requests of the command-line tool (`tool`, and from there `dry_run`, `discard` and `redo`)
 // * in `process`: a redelivery (`lookup`), a message with several events (`several`), and giving up (`quarantine`)
 // * in `apply`: an event without a handler (`unhandled`), a call (`calls`), and a deployment after a restore (`redo`)
 
@@ -42,6 +42,7 @@ mod builder;
 #[cfg(feature = "http")]
 mod calls;
 pub(crate) mod config;
+mod discard;
 mod dry_run;
 mod events;
 mod executor;

@@ -37,7 +37,7 @@ pub(super) struct SystemAttributes<'a> {
     /// `ApproximateReceiveCount`, or 0 if it is missing.
     receive_count: u32,
     /// `SentTimestamp`: epoch milliseconds of when the queue received the message.
-    sent_at: Option<i64>,
+    pub(super) sent_at: Option<i64>,
     /// `ApproximateFirstReceiveTimestamp`: epoch milliseconds of its first delivery.
     first_received_at: Option<i64>,
     pub(super) message_group: Option<Cow<'a, str>>,

@@ -8,23 +8,29 @@
 //! with several events also has `events`, with the count of each verdict. If the consumer runs out of time, the tool
 //! invokes it again with fewer events.
 //!
+//! A duplicate has `"discarded": true` if an operator has discarded the event finally. An event without a handler can still have to
+//! advance the item of `Upsert::next`. It then has the verdict of that write, so that the tool finds it missing.
+//!
 //! With `"decode_only": true`, no handler runs. The response `{"decoded": [[…]]}` lists the events of each message,
 //! with `null` for an invalid one. Before `oncebox erase` cuts an event out of a message, it confirms with this request
 //! that the other events are unchanged.
 //!
 //! `{"Records": [], "list_handlers": true}` returns `handlers` and `ignored`, which list event types, and
 //! `has_decoders`.
+//!
+//! [`redo`] and [`final_discard`] define the requests that write.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use super::batch::Consumer;
-use super::dry_run::of_message;
+use super::dry_run::{Forecast, of_message};
 use super::record::Record;
 use super::redo;
 use crate::decode::Events;
 use crate::event::Envelope;
+use crate::final_discard;
 use crate::json::{self, Lenient};
 use crate::time::Deadline;
 
@@ -34,6 +40,7 @@ pub(super) enum ToolResponse {
     DryRun { dry_run: Vec<DryRunAnswer> },
     Decoded { decoded: Vec<Vec<Option<Identity>>> },
     Restore(redo::Answers),
+    FinalDiscard(final_discard::Answer),
     Handlers { handlers: Vec<&'static str>, ignored: Vec<String>, has_decoders: bool },
 }
 
@@ -71,6 +78,8 @@ pub(super) struct DryRunAnswer {
     verdict: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    discarded: bool,
     /// How many events have each verdict, if the message has several.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     events: BTreeMap<&'static str, usize>,
@@ -96,11 +105,14 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
         Some(ToolResponse::Handlers { handlers, ignored, has_decoders: !processor.decoders.0.is_empty() })
     }
 
-    /// Answers a request of a restore or a dry run, or returns `None` if the event is neither. A consumer of an earlier release
-    /// fails on these requests, because they have no records.
+    /// Answers a request of a restore, a final discard or a dry run, or returns `None` for any other event. A consumer of an
+    /// earlier release fails on these requests, because they have no records.
     pub(super) async fn answer_tool(&self, event: &str, deadline: Deadline) -> Option<ToolResponse> {
         if let Ok(request) = serde_json::from_str::<redo::Request>(event) {
             return Some(ToolResponse::Restore(self.answer_restore(&request, deadline).await));
+        }
+        if let Ok(request) = json::object(event) {
+            return Some(ToolResponse::FinalDiscard(self.answer_final_discard(&request, deadline).await));
         }
         let DryRunRequest { dry_run, decode_only } = json::object(event).ok()?;
         let records: Vec<Record<'_>> = dry_run.into_iter().map(|Lenient(record)| record).collect();
@@ -109,13 +121,13 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
             let decoded = records.iter().map(|record| identify(self.inner.processor.events(record)));
             return Some(ToolResponse::Decoded { decoded: decoded.collect() });
         }
-        let answers = self.dry_run_records(&records, deadline).await.into_iter().map(|verdicts| {
+        let answers = self.dry_run_records(&records, deadline).await.into_iter().map(|forecasts| {
             let mut events = BTreeMap::new();
-            for verdict in verdicts.iter().filter(|_| verdicts.len() > 1) {
+            for Forecast { verdict, .. } in forecasts.iter().filter(|_| forecasts.len() > 1) {
                 *events.entry(verdict.name()).or_default() += 1;
             }
-            let verdict = of_message(verdicts);
-            DryRunAnswer { verdict: verdict.name(), error: verdict.error().map(str::to_owned), events }
+            let Forecast { verdict, is_discarded: discarded, .. } = of_message(forecasts);
+            DryRunAnswer { verdict: verdict.name(), error: verdict.error().map(str::to_owned), discarded, events }
         });
         Some(ToolResponse::DryRun { dry_run: answers.collect() })
     }

@@ -38,7 +38,7 @@ impl Committer {
     }
 
     /// Returns the event's inbox row, even if a restore has lost its writes. The row of another event with this id is an error.
-    pub(super) async fn read_row(&self, event: &Arc<Envelope>, now: Timestamp) -> Result<Option<Item>, Verdict> {
+    pub(crate) async fn read_row(&self, event: &Arc<Envelope>, now: Timestamp) -> Result<Option<Item>, Verdict> {
         let Some(key) = self.inbox_key(event, now) else { return Ok(None) };
         let row = self.database.get(key.table(), key.item_key()).await.map_err(|error| Verdict::failed(&error))?;
         if key.compare(row.as_ref()) == TransactionFailure::IdReused { Err(id_reused()) } else { Ok(row) }

@@ -1,6 +1,6 @@
 //! What a delivery notes for the repair after a restore.
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
@@ -22,6 +22,8 @@ pub(crate) struct ReceiptNotes {
     pub(crate) call: OnceLock<Box<CallReceipt>>,
     /// Whether DynamoDB or a provider has failed, which no other event can change.
     pub(crate) has_met_outage: AtomicBool,
+    /// Whether a dry run has found the inbox row of a final discard.
+    pub(crate) is_discarded: AtomicBool,
     /// Stays empty in a deployment without a span.
     pub(crate) after_restore: Mutex<RedoNotes>,
 }
@@ -58,6 +60,11 @@ pub(crate) struct RedoNotes {
 }
 
 impl ReceiptNotes {
+    /// Notes the inbox row that makes the event a duplicate.
+    pub(crate) fn note_duplicate(&self, row: &Item) {
+        self.is_discarded.store(Receipt::is_discard(row), Ordering::Relaxed);
+    }
+
     /// Notes which items the handler has read, and which its effects write.
     pub(super) fn note_items(&self, actions: &[TransactWriteItem], intents: &[Intent], seen: &Seen) {
         let notes = &mut *lock(&self.after_restore);

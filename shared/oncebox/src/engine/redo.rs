@@ -148,7 +148,7 @@ impl Committer {
     }
 
     /// Returns whether an inbox row does not prove that the tables have its writes.
-    pub(super) fn may_be_lost(&self, row: &Item) -> bool {
+    pub(crate) fn may_be_lost(&self, row: &Item) -> bool {
         self.restore_spans.loss(row, MAX_INVOCATION).is_some()
     }
 
@@ -167,6 +167,7 @@ impl Committer {
         }
         let Some(row) = self.read_row(delivery.event, delivery.now).await? else { return Ok(()) };
         let Some(loss) = self.restore_spans.loss(&row, delivery.deadline.remaining(delivery.now)) else {
+            delivery.notes.note_duplicate(&row);
             if self.restore_spans.has_marked(&row) {
                 let notes = &mut *lock(&delivery.notes.after_restore);
                 notes.committed = Receipt::read(&row).map(Box::new);

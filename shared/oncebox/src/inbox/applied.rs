@@ -13,6 +13,8 @@ pub struct AppliedEvent {
     pub applied_at: i64,
     /// Whether that invocation has redone the event after a restore.
     pub is_redone: bool,
+    /// Whether an operator has discarded the event finally. It then has had no effect, and `applied_at` is the time of the discard.
+    pub is_discarded: bool,
 }
 
 impl AppliedEvent {
@@ -45,6 +47,7 @@ impl AppliedEvent {
             event_type: row.string(inbox_row::EVENT_TYPE).unwrap_or_default().into_owned(),
             applied_at: row.number(inbox_row::PROCESSED_AT).unwrap_or_default(),
             is_redone: Receipt::read(&row).and_then(|receipt| receipt.redone).is_some_and(|redone| !redone.settled),
+            is_discarded: Receipt::is_discard(&row),
         }))
     }
 }

@@ -30,6 +30,9 @@ pub(crate) struct Receipt {
     /// Whether the transaction had no write of the handler, so that no restore can lose anything of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) no_writes: bool,
+    /// Whether an operator has discarded the event finally, so that no handler has run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) discarded: bool,
     /// Whether a redo had no write, although an earlier transaction of the event may have had some.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) empty_redo: bool,
@@ -208,6 +211,17 @@ impl Receipt {
     /// Returns the receipt of a row that only points to another one.
     pub(crate) fn without_writes() -> Self {
         Self { no_writes: true, ..Self::default() }
+    }
+
+    /// Returns the receipt of a final discard. Earlier releases do not know its mark. They redo no row without writes, and its time
+    /// keeps them from taking it for a row that [only points](Self::without_writes) to another one.
+    pub(crate) fn of_discard(at: i64, within: u32) -> Self {
+        Self { at, within, discarded: true, ..Self::without_writes() }
+    }
+
+    /// Returns whether a final discard has written the row.
+    pub(crate) fn is_discard(row: &Item) -> bool {
+        Self::read(row).is_some_and(|receipt| receipt.discarded)
     }
 
     /// Returns `None` for the row of an earlier release, of another language, or of a user's own transaction.

@@ -144,13 +144,17 @@ impl Spans {
     /// Returns `None` if the tables have all that the row's transaction wrote. A row without a receipt has only the
     /// start of its invocation, which took at most `timeout`.
     pub(crate) fn loss(&self, row: &Item, timeout: Duration) -> Option<Loss> {
+        self.covering(row, timeout).filter(|loss| !loss.receipt.as_ref().is_some_and(|receipt| receipt.no_writes))
+    }
+
+    /// Returns what [`loss`](Self::loss) would return if the row's transaction had written to the restored tables.
+    pub(crate) fn covering(&self, row: &Item, timeout: Duration) -> Option<Loss> {
         // A row that names the first copy applies nothing, also if an earlier release has written it without a receipt.
         let latest = self.mark().filter(|_| !row.contains_key(inbox_row::FIRST_KEY))?;
         let mut row = row.clone();
         make_plain(&mut row);
         let receipt = Receipt::read(&row);
         let (at, within) = match &receipt {
-            Some(receipt) if receipt.no_writes => return None,
             Some(receipt) => (receipt.at, receipt.within),
             None => (row.number::<i64>(inbox_row::PROCESSED_AT)?.saturating_mul(1000), whole_seconds(timeout)),
         };

@@ -10,7 +10,7 @@ use super::timing::NEAR;
 use super::{Lost, Restore, Spans};
 use crate::dynamodb::{Database, Item, StoreError};
 use crate::event::Envelope;
-use crate::inbox::{InboxTable, Loss, checksum};
+use crate::inbox::{InboxTable, Loss, Receipt, checksum};
 use crate::operations::StoredEvent;
 
 /// A commit that the restored tables lack or may lack, and that the command cannot redo.
@@ -84,6 +84,19 @@ impl LostWrite {
     pub fn of_request(row: &Item, inbox: &InboxTable, (spans, timeout): (&Spans, Duration)) -> Option<Self> {
         let (api, key) = inbox.request_of(row)?;
         Some(Self::of_row(api, key, &spans.loss(row, timeout)?))
+    }
+
+    /// Returns the event of a row of the inbox, if an operator has discarded it finally within these spans. It stays discarded, but
+    /// the restored tables lack what the operator has then written by hand.
+    #[must_use]
+    pub fn of_discard(
+        row: &Item,
+        inbox: &InboxTable,
+        consumer: &str,
+        (spans, timeout): (&Spans, Duration),
+    ) -> Option<Self> {
+        let key = inbox.event_of(row, consumer).filter(|_| Receipt::is_discard(row))?;
+        Some(Self::of_row(consumer.to_owned(), key, &spans.covering(row, timeout)?))
     }
 
     fn of_row(writer: String, key: String, Loss { commit, receipt, is_certain, .. }: &Loss) -> Self {
