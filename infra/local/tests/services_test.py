@@ -8,14 +8,17 @@ from collections import Counter
 
 from bootstrap import LOCAL
 from botocore.exceptions import ClientError
+from oncebox_dev.clients import depth
 from oncebox_dev.emulator import Emulator
 
-from tests.services import STARTER, Service, build, count, denials, finish, printed_replays, replaced
+from tests import failed_reads, queues
+from tests.services import STARTER, Service, build, count, denials, finish, replaced
 from tests.starter_test import samples
 
 ZEROS = ("false_all_clear", "lost", "double_applied", "unwanted", "not_found", "false_alarms", "failed_replays", "still_printed", "denied")
 # The page shows the shop. The ledger mirrors it.
 MIRRORED = ("Ledger", "Shop"), ("ledger", "shop"), ("CloseOrder", "BookOrder"), ("close-order", "book-order")
+LOST_WITH_QUEUE = 30
 
 
 def shop_template():
@@ -46,11 +49,19 @@ def settle(*services):
 
 def look_for_loss(reader, entities):
     """Each operator selects only its own service."""
-    reconciled, traced = reader.oncebox("reconcile"), reader.oncebox("trace", entities[0])
+    status, reconciled = reader.ask("reconcile", "--limit", "100")
+    traced = reader.oncebox("trace", entities[0]).returncode
+    listed = {each["aggregate"] for each in reconciled["differences"]}
     return Counter(
-        false_all_clear=(reconciled.returncode == 0) + (traced.returncode == 0),
-        not_found=sum(reconciled.returncode != 1 or entity not in reconciled.stdout for entity in entities),
+        false_all_clear=(status == 0) + (traced == 0),
+        not_found=sum(status != 1 or entity not in listed for entity in entities) + (traced != 1),
     )
+
+
+def look_for_hidden_loss(reader, *questions, expected=(3,), **settings):
+    """Asks about a loss that the CLI cannot see. It must say that its answer is incomplete."""
+    statuses = [reader.oncebox(*question, **settings).returncode for question in questions]
+    return Counter(false_all_clear=statuses.count(0), not_found=sum(status not in expected for status in statuses))
 
 
 def repair(reader, entities):
@@ -61,6 +72,45 @@ def repair(reader, entities):
         figures.update(replays, not_found=int(not replays["replays"]))
     figures.update(false_alarms=sum(reader.oncebox(command).returncode != 0 for command in ("reconcile", "doctor")))
     return figures
+
+
+def lack_only_an_early_event(reader, entity):
+    """An event from before the reader's inbox is no loss, although it is also older than the queue."""
+    assert entity.removeprefix("Order#") not in reader.effects()
+    answers = [reader.ask("reconcile"), reader.ask("trace", entity)]
+    return Counter(false_alarms=sum(status != 0 or bool(answer.get("conditional")) for status, answer in answers))
+
+
+def lose_queue(ledger, shop, orders):
+    """The ledger's queue is deleted with these orders of the shop, and created again."""
+    with ledger.paused("book-order") as [queue]:
+        entities = [shop.place(order) for order in orders]
+        shop.settle()
+        assert depth(ledger.aws, queue) == len(orders)
+        deleted = queues.delete(ledger.aws, queue)
+    shop.wait_for_usual_delay()
+    questions = ("reconcile",), ("trace", entities[0])
+    figures = look_for_hidden_loss(ledger, *questions, expected=(1, 3))
+
+    queues.create_again(ledger.aws, deleted)
+    figures.update(look_for_loss(ledger, entities), recreated_queues=1)
+    figures += queues.repair_recreated(ledger, orders[:1], "trace", entities[0])
+    figures += queues.repair_recreated(ledger, orders[1:], "reconcile")
+    figures.update(false_alarms=int(ledger.oncebox("reconcile").returncode != 0))
+    return figures
+
+
+def lose_unkept_event(emulator):
+    """The publisher keeps no events. The subscriber's own outbox does, but feeds none of its consumers."""
+    starter = (STARTER / "template.yaml").read_text()
+    publisher = Service(emulator, "kiosk", replaced(starter, ("        KeepDays: 7\n", "")))
+    topic = "EventTypes: OrderPlaced\n        Topic: { Fn::ImportValue: kiosk-topic }"
+    subscriber = Service(emulator, "till", replaced(starter, ("EventTypes: OrderPlaced", topic)))
+    publisher.place("k-1")
+    with subscriber.losing("charge-order", publisher):
+        publisher.place("k-2")
+    assert (subscriber.effects(), publisher.rows("outbox")) == (["k-1"], [])
+    return look_for_hidden_loss(subscriber, ("reconcile",))
 
 
 def assert_cannot_write(operator, other):
@@ -78,7 +128,7 @@ def check(emulator):
     template = shop_template()
     shop = Service(emulator, "shop", template, LedgerStack="none")
     # The ledger has never been sent this order, so no printed replay may send it.
-    shop.place("s-early")
+    early = shop.place("s-early")
     shop.settle()
     ledger = Service(emulator, "ledger", replaced(template, *MIRRORED))
     shop.deploy(template, LedgerStack="ledger")
@@ -104,21 +154,33 @@ def check(emulator):
     figures.update(false_all_clear=int("every consumer" in shop.oncebox("trace", lost_by_ledger[0]).stdout))
     figures.update(false_all_clear=int(shop.oncebox("doctor").returncode == 0))
     # Without a subscription, nobody knows the filter, so a replay that is run too early must send nothing.
-    for replay in printed_replays(shop.oncebox("reconcile").stdout):
+    for replay in shop.next_replays("reconcile"):
         shop.run(*replay, "--yes")
     shop.settle()
     figures.update(unwanted=len(shop.effects()) - len(before[shop]))
+
+    questions, topic = (("reconcile",), ("trace", lost_by_ledger[0])), shop.names.topics["events"]
+    with failed_reads.denied(ledger, topic) as intended_denials:
+        figures += look_for_hidden_loss(ledger, *questions)
+    with failed_reads.throttled(emulator, topic) as endpoint:
+        figures += look_for_hidden_loss(ledger, *questions, AWS_ENDPOINT_URL_SNS=endpoint)
 
     # CloudFormation does not notice the missing subscription, so the deployer removes it from the stack and adds it again.
     shop.deploy(template, LedgerStack="none")
     shop.deploy(template, LedgerStack="ledger")
     assert subscription_of(shop, "close-order", ledger)[1] == filter_policy
     figures += repair(ledger, lost_by_ledger) + repair(shop, lost_by_shop)
+    figures += lack_only_an_early_event(ledger, early)
+
+    queued = [f"queued-{number}" for number in range(LOST_WITH_QUEUE)]
+    figures += lose_queue(ledger, shop, queued)
+    before[shop] += queued  # which needed no repair there
     for each in (shop, ledger):
-        figures.update(count(wanted[each], before[each], each.effects()))
+        figures.update(count(wanted[each].union(queued), before[each], each.effects()))
         figures.update(unwanted=len(each.quarantined()))
 
-    figures.update(denied=len(denials(emulator)))
+    figures += lose_unkept_event(emulator)
+    figures.update(denied=len(denials(emulator, intended_denials)))
     assert_cannot_write(shop, ledger)
     assert_cannot_write(ledger, shop)
     return figures
@@ -128,7 +190,7 @@ def main():
     build()
     with Emulator(LOCAL) as emulator:
         figures = check(emulator)
-    finish(emulator, figures, ZEROS, least_repaired=2)
+    finish(emulator, figures, ZEROS, least_repaired=2, recreated_queues=1)
 
 
 if __name__ == "__main__":
