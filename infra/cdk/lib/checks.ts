@@ -32,6 +32,8 @@ export function resourceOf(table: dynamodb.ITable): dynamodb.CfnTable | dynamodb
 interface TableNeeds {
   readonly index?: keyof typeof INDEX_KEYS;
   readonly ttl?: string | false;
+  /** The setting that chooses the TTL attribute. */
+  readonly ttlSetting?: string;
   readonly stream?: boolean;
 }
 
@@ -76,7 +78,12 @@ export function* tableProblems(table: dynamodb.ITable | undefined, needs: TableN
   if (needs.ttl === false && ttl) {
     yield { id: 'unexpectedTtl', warning: `${name} has a TTL, so rows that need a person can disappear; remove it` };
   } else if (needs.ttl && needs.ttl !== ttl && !Token.isUnresolved(needs.ttl)) {
-    yield { id: 'missingTtl', warning: `${name} needs the TTL attribute ${needs.ttl}, or its rows are kept and paid for without end` };
+    // A table has one TTL attribute, so another one would end the expiry of the user's own items.
+    const warning =
+      needs.ttlSetting && typeof ttl === 'string'
+        ? `the rows of oncebox in ${name} do not expire; set ${needs.ttlSetting} to ${ttl}, which is the table's TTL attribute`
+        : `${name} needs the TTL attribute ${needs.ttl}, or its rows are kept and paid for without end`;
+    yield { id: 'missingTtl', warning };
   }
 }
 

@@ -366,7 +366,7 @@ export class Consumer extends Construct {
   private *problems(maxReceiveCount: number, retention: number, timeout: number): Iterable<Problem> {
     const settings = settingsOf(this.function);
     yield* blindAlarmProblems(this, [this.function]);
-    yield* tableProblems(this.inboxTable, { ttl: settings.INBOX_TTL_ATTRIBUTE || 'expires_at' });
+    yield* tableProblems(this.inboxTable, { ttl: settings.INBOX_TTL_ATTRIBUTE || 'expires_at', ttlSetting: 'INBOX_TTL_ATTRIBUTE' });
     yield* tableProblems(this.quarantineTable, QUARANTINE);
     yield* tableProblems(this.pendingCalls, { ttl: false });
     if (this.pendingCalls && timeout < LEAST_CALL_TIMEOUT && !Token.isUnresolved(timeout)) {

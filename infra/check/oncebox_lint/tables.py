@@ -63,7 +63,11 @@ def table_ttl(system: System) -> Problems:
     for table, properties, use in _uses(system):
         ttl = as_dict(properties.get("TimeToLiveSpecification"))
         if isinstance(use.ttl, str) and (system.lacks(ttl, f'"{use.ttl}"') or system.is_disabled(ttl)):
-            yield (table, "Properties"), f"the rows of this {use.setting} are kept and paid for without end; enable TTL on {use.ttl}"
+            remedy, existing = f"enable TTL on {use.ttl}", system.value(ttl.get("AttributeName"))
+            # A table has one TTL attribute, so another one would end the expiry of the user's own items.
+            if use.setting == "INBOX_TABLE" and isinstance(existing, str) and not system.is_disabled(ttl):
+                remedy = f"set INBOX_TTL_ATTRIBUTE to {existing}, which is the table's TTL attribute"
+            yield (table, "Properties"), f"the rows of this {use.setting} are kept and paid for without end; {remedy}"
 
 
 @rule("W9115", "Only a table of stored format 1 can have a sort key that no setting names")

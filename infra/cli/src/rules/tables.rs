@@ -74,7 +74,18 @@ impl Doctor<'_> {
                 &keys,
                 "name its keys in INBOX_PARTITION_KEY and INBOX_SORT_KEY, or use another table",
             );
-            self.check_ttl(table, ttl, "inbox-ttl", "inbox rows are kept and paid for without end");
+            let cost = "inbox rows are kept and paid for without end";
+            match self.facts.tables.get(table).and_then(|table| table.ttl.as_deref()) {
+                // A table has one TTL attribute, so another one would end the expiry of the user's own items.
+                Some(existing) if existing != ttl => self.report(
+                    "inbox-ttl",
+                    table,
+                    format!("its TTL attribute is {existing}, but inbox rows have their expiry in {ttl}"),
+                    cost,
+                    format!("set INBOX_TTL_ATTRIBUTE to {existing} in each function with this inbox"),
+                ),
+                _ => self.check_ttl(table, ttl, "inbox-ttl", cost),
+            }
         }
     }
 

@@ -221,6 +221,14 @@ fn the_remedy_for_rows_that_are_already_kept_leaves_the_inbox_window_as_it_is() 
 }
 
 #[test]
+fn an_inbox_takes_the_ttl_attribute_that_its_table_has() {
+    let fixes = |change| Vec::from_iter(run(&Changed(&change).facts()).into_iter().map(|finding| finding.fix));
+    assert_eq!(fixes(json!({"inbox.ttl": "ttl"})), ["set INBOX_TTL_ATTRIBUTE to ttl in each function with this inbox"]);
+    assert_eq!(fixes(json!({"inbox.ttl": "ttl", "consumer.settings": {"INBOX_TTL_ATTRIBUTE": "ttl"}})), [""; 0]);
+    assert_eq!(fixes(json!({"inbox.ttl": null})), ["enable TTL with the attribute expires_at"]);
+}
+
+#[test]
 fn a_key_needs_permissions_for_sns() {
     let mut facts = good();
     facts.queues.get_mut(QUEUE).unwrap().kms_key = Some("alias/own".into());
