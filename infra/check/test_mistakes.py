@@ -62,6 +62,9 @@ def tables(system):
 def queues(system):
     dead, count = {"deadLetterTargetArn": arn("Dlq")}, system["queue.max_receive_count"]
     yield "Topic", resource("SNS::Topic", FifoTopic=system["topic.fifo"], TopicName=only(system["topic.fifo"], "orders.fifo"))
+    if system["topic.denies_others"]:
+        deny = {"Effect": "Deny", "Action": "sns:Publish", "Condition": {"StringNotEquals": {"aws:PrincipalArn": arn("OtherRole")}}}
+        yield "TopicPolicy", resource("SNS::TopicPolicy", Topics=[ref("Topic")], PolicyDocument={"Statement": [deny]})
     yield "Dlq", resource("SQS::Queue", FifoQueue=system["queue.fifo"], MessageRetentionPeriod=system["dead_letters.days"] * DAY)
     yield "Queue", resource(
         "SQS::Queue",
@@ -84,7 +87,7 @@ def queues(system):
             TopicArn={"Fn::ImportValue": "till-topic"} if system["topic.imported"] else ref("Topic"),
             Protocol="sqs",
             Endpoint=arn(queue),
-            FilterPolicy={"event_type": ["OrderPlaced"]},
+            FilterPolicy=system["subscription.filter"],
             RedrivePolicy=only(system["subscription.dead_letters"], dead),
         )
 
@@ -174,11 +177,15 @@ def alarms(system):
             )
 
 
-def broken_rules(change):
+def messages(change):
     assert change.keys() <= CASES["system"].keys(), change
     resources = dict(each for part in (tables, queues, consumers, publishers, alarms) for each in part(CASES["system"] | change))
     cfn = SimpleNamespace(template={"Resources": resources})
-    return [rule.id for rule in RULES if rule.match(cfn)]
+    return {rule.id: match.message for rule in RULES for match in rule.match(cfn)}
+
+
+def broken_rules(change):
+    return list(messages(change))
 
 
 class Mistakes(unittest.TestCase):
@@ -199,7 +206,13 @@ class Mistakes(unittest.TestCase):
         unlimited = {"consumer.allowed_rows": "*", "consumer.allowed_tables": ["inbox"]}
         self.assertNotIn("E9111", broken_rules(CASES["correct"]["an inbox in the user's table"] | unlimited))
 
+    def test_an_inbox_takes_the_ttl_attribute_that_its_table_has(self):
+        self.assertIn("set INBOX_TTL_ATTRIBUTE to ttl,", messages({"inbox.ttl": "ttl"})["W9114"])
+        self.assertEqual(broken_rules({"inbox.ttl": "ttl", "consumer.settings": {"INBOX_TTL_ATTRIBUTE": "ttl"}}), [])
+        self.assertIn("enable TTL on expires_at", messages({"inbox.ttl": None})["W9114"])
+
     def test_every_rule_has_a_mistake(self):
         listed = {str(mistake["lint"]) for mistake in CASES["mistakes"].values()}
         # These are about SAM and its files, not about a deployed system. test_route_cases.py has the mistakes of W9137.
-        self.assertEqual({rule.id for rule in RULES} - listed, {"W9121", "E9127", "W9133", "W9137", "E9138"})
+        # No deployment has those of W9142, which are in test_filters.py.
+        self.assertEqual({rule.id for rule in RULES} - listed, {"W9121", "E9127", "W9133", "W9137", "E9138", "W9142"})

@@ -17,6 +17,7 @@ from .retention import inbox_window, replay_window
 from .routes import message_size, order, unmatched, unsubscribed
 from .second_policies import second_policies
 from .stacks import nested_interfaces, nested_templates
+from .subscription_filters import closed_filters, invalid_filters, unsent_keys
 from .tables import consumer_tables, expiry, table_format, table_keys, table_ttl
 from .timers import firing
 from .topics import shared_dead_letters, subscriptions

@@ -18,9 +18,11 @@ pub(crate) struct Diagnosis {
 
 pub(crate) async fn run(aws: &Aws, system: System) -> Result<Diagnosis, Failure> {
     let facts = Facts::read(aws, system).await?;
-    let mut warnings = rules::disagreements(aws, &facts.system, &facts.subscriptions, &facts.senders).await;
+    let found = rules::disagreements(aws, &facts.system, &facts.subscriptions, &facts.senders).await;
+    let (losses, mut warnings): (Vec<_>, Vec<_>) = found.into_iter().partition(|one| one.loses_events);
     warnings.extend(rules::warnings(&facts));
-    Ok(Diagnosis { findings: rules::run(&facts), warnings })
+    let findings = losses.into_iter().map(|loss| loss.finding).chain(rules::run(&facts)).collect();
+    Ok(Diagnosis { findings, warnings })
 }
 
 impl Report for Diagnosis {

@@ -15,6 +15,8 @@ pub(crate) struct Senders {
     pub(crate) subscriptions: Vec<Subscription>,
     /// The ARNs of the queues whose senders all have a subscription or rule that could be read.
     pub(crate) known: BTreeSet<String>,
+    /// The destinations of the outboxes that feed the consumers, also of those of other services.
+    pub(crate) routed: BTreeSet<String>,
 }
 
 impl Senders {
@@ -45,6 +47,7 @@ impl Senders {
                 .filter(|one| others.contains(&one.topic))
                 .cloned()
                 .collect(),
+            routed: connections.outboxes.iter().flat_map(Outbox::addresses).map(str::to_owned).collect(),
             known: known.map(|queue| queue.arn.clone()).collect(),
         }
     }

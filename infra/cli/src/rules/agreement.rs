@@ -1,11 +1,13 @@
 //! Compares the handlers of each consumer with the types that its subscriptions deliver.
 //!
-//! A difference is only a warning, because the deployment of a new type passes through both states.
+//! A difference is only a warning, because the deployment of a new type passes through both states. No deployment needs a filter
+//! with a wrong key, so that is a mistake if it certainly keeps all events from a handler.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use super::filter_keys::WrongKeys;
 use super::finding::Finding;
 use crate::deployment::aws::Aws;
 use crate::deployment::handlers::{self, Handlers};
@@ -20,6 +22,9 @@ pub(crate) struct Warning {
     pub(crate) event_type: String,
     #[serde(flatten)]
     pub(crate) finding: Finding,
+    /// Whether the loss is certain, so that the doctor lists it among the mistakes.
+    #[serde(skip)]
+    pub(crate) loses_events: bool,
 }
 
 impl std::fmt::Display for Warning {
@@ -29,7 +34,7 @@ impl std::fmt::Display for Warning {
     }
 }
 
-/// Asks the consumers for their handlers, and returns the differences.
+/// Asks the consumers for their handlers, and returns the wrong keys and the differences.
 pub(crate) async fn disagreements(
     aws: &Aws,
     system: &System,
@@ -38,7 +43,51 @@ pub(crate) async fn disagreements(
 ) -> Vec<Warning> {
     let all: Vec<&Subscription> = subscriptions.all.iter().chain(&senders.subscriptions).collect();
     let answers = handlers::read(aws, system, &all).await;
-    answers.iter().flat_map(|(consumer, handlers)| compare(consumer, handlers, subscriptions, senders)).collect()
+
+    let mut warnings = Vec::new();
+    for consumer in system.consumers() {
+        let handlers = answers.iter().find(|(asked, _)| asked.name == consumer.name).map(|(_, handlers)| handlers);
+        warnings.extend(wrong_keys(consumer, handlers, subscriptions, senders));
+        warnings.extend(handlers.into_iter().flat_map(|handlers| compare(consumer, handlers, subscriptions, senders)));
+    }
+    warnings
+}
+
+/// Names the keys that a consumer's filters require, but that the outbox behind them does not send.
+pub(super) fn wrong_keys(
+    consumer: &Function,
+    handlers: Option<&Handlers>,
+    subscriptions: &Subscriptions,
+    senders: &Senders,
+) -> Vec<Warning> {
+    // The standard topic stays beside the FIFO topic that replaces it, with the same filter.
+    let has_outbox = |topic: &str| {
+        let mut routed = subscriptions.all.iter().map(|one| &one.topic).chain(&senders.routed);
+        routed.any(|to| to == topic || to.strip_suffix(".fifo") == Some(topic))
+    };
+    let own = subscriptions.all.iter().chain(&senders.subscriptions).filter(|one| consumer.reads(&one.queue));
+    let own = Vec::from_iter(
+        own.map(|one| (one, if has_outbox(&one.topic) { WrongKeys::of(one) } else { WrongKeys::default() })),
+    );
+
+    // A decoder or a source of another system shows that the filter can be meant for another publisher's messages.
+    let is_undelivered =
+        |name: &String| own.iter().all(|(one, keys)| keys.refuses_all || one.accepts_type(name, "") == Some(false));
+    let has_idle_handler = handlers
+        .is_some_and(|handlers| !handlers.has_decoders && handlers.types.iter().any(is_undelivered))
+        && consumer.setting("CONSUMED_SOURCES").is_none()
+        && consumer.queues().all(|mapping| senders.known.contains(&mapping.source));
+
+    let mut warnings = Warnings { consumer, all: Vec::new() };
+    for (problem, fix) in own.iter().flat_map(|(_, keys)| &keys.fixes).collect::<BTreeMap<_, _>>() {
+        let cost = "the filter drops the events that lack this key, and no alarm reports that";
+        warnings.report("filter-key", "", problem.clone(), cost, fix.clone());
+    }
+    for warning in warnings.all.iter_mut().filter(|_| has_idle_handler) {
+        warning.loses_events =
+            own.iter().any(|(_, keys)| keys.refuses_all && keys.fixes.contains_key(&warning.finding.problem));
+    }
+    warnings.all
 }
 
 fn compare(consumer: &Function, handlers: &Handlers, subscriptions: &Subscriptions, senders: &Senders) -> Vec<Warning> {
@@ -89,7 +138,7 @@ struct Warnings<'a> {
 impl Warnings<'_> {
     fn report(&mut self, check: &'static str, event_type: &str, problem: String, cost: &'static str, fix: String) {
         let finding = Finding { check, resource: self.consumer.owner().to_owned(), problem, cost, fix };
-        self.all.push(Warning { event_type: event_type.to_owned(), finding });
+        self.all.push(Warning { event_type: event_type.to_owned(), finding, loses_events: false });
     }
 }
 
@@ -113,6 +162,7 @@ mod tests {
         let senders = Senders {
             subscriptions: rule.map(|types| on_bus(subscription(json!({"detail-type": types})))).into_iter().collect(),
             known: is_known.then(|| QUEUE.to_owned()).into_iter().collect(),
+            ..Senders::default()
         };
         let warnings = compare(&Function { mappings, ..Function::default() }, &handlers, &subscriptions, &senders);
         let sign = |one: &Warning| if one.finding.check.starts_with("handler") { '-' } else { '+' };
@@ -131,6 +181,36 @@ mod tests {
             (Value::Null, &[]),
         ] {
             assert_eq!(found(filter.clone(), None, false, true), expected, "{filter}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_key_is_a_mistake_only_if_a_handler_certainly_gets_nothing() {
+        let (wrong, right) = (json!({"type": ["Placed"]}), json!({"event_type": ["Placed"]}));
+        let either = json!({"$or": [wrong, right]});
+        for (filters, has_decoders, losses) in [
+            (&[("shop.fifo", &wrong), ("shop", &wrong)][..], false, &[true][..]),
+            (&[("shop.fifo", &wrong)], true, &[false]),
+            (&[("shop.fifo", &either)], false, &[false]),
+            (&[("shop.fifo", &wrong), ("without-outbox", &right)], false, &[false]),
+            (&[("without-outbox", &wrong)], false, &[]),
+        ] {
+            let subscription = |&(topic, filter): &(&str, &Value)| Subscription {
+                topic: topic.into(),
+                queue: QUEUE.into(),
+                filter: filter.clone(),
+                ..Subscription::default()
+            };
+            let senders = Senders {
+                subscriptions: filters.iter().map(subscription).collect(),
+                known: [QUEUE.to_owned()].into(),
+                routed: ["shop.fifo".to_owned()].into(),
+            };
+            let mappings = vec![Mapping { source: QUEUE.into(), ..Mapping::default() }];
+            let consumer = Function { mappings, ..Function::default() };
+            let handlers = Handlers { types: vec!["Placed".into()], ignored: Vec::new(), has_decoders };
+            let found = wrong_keys(&consumer, Some(&handlers), &Subscriptions::default(), &senders);
+            assert_eq!(Vec::from_iter(found.iter().map(|one| one.loses_events)), losses, "{filters:?}");
         }
     }
 

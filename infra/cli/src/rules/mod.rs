@@ -4,6 +4,7 @@ mod agreement;
 mod connections;
 mod consumers;
 mod doctor;
+mod filter_keys;
 mod finding;
 mod functions;
 mod inbox_indexes;
@@ -47,5 +48,9 @@ pub(crate) fn warnings(facts: &Facts) -> Vec<Warning> {
     let mut doctor = Doctor { facts, findings: Vec::new() };
     doctor.check_connections(true);
     doctor.check_notifications();
-    doctor.findings.into_iter().map(|finding| Warning { event_type: String::new(), finding }).collect()
+    doctor
+        .findings
+        .into_iter()
+        .map(|finding| Warning { event_type: String::new(), finding, loses_events: false })
+        .collect()
 }

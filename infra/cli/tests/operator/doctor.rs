@@ -8,8 +8,9 @@ use aws_sdk_dynamodb::types::TimeToLiveSpecification;
 use aws_sdk_sqs::types::QueueAttributeName;
 use oncebox::time::{Clock, SystemClock};
 use oncebox_tests::Stack;
-use serde_json::json;
+use serde_json::{Value, json};
 
+use crate::support::account::{Account, topic};
 use crate::support::aws::{aws_config, set_variable, unsubscribe};
 use crate::support::tool::{Run, Tool};
 
@@ -28,6 +29,7 @@ async fn the_doctor_finds_only_planted_mistakes() {
 
     let config = aws_config(&stack).await;
     alarms_are_a_warning_until_they_reach_somebody(&tool, &config).await;
+    a_filter_with_a_wrong_key_is_a_mistake(&tool, &aws_sdk_sns::Client::new(&config)).await;
     a_typo_in_a_filter_is_a_warning(&tool, &aws_sdk_sns::Client::new(&config)).await;
     for (kind, queue, attribute, value) in [
         ("queues", "billing", QueueAttributeName::VisibilityTimeout, "3"),
@@ -112,6 +114,22 @@ async fn the_doctor_finds_only_planted_mistakes() {
     assert!(status.contains("oncebox resume order-projection"), "{status}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscribers_keys_are_checked_if_another_services_outbox_feeds_the_topic() {
+    // The filters of this account test the message body.
+    for (publisher, key, count) in
+        [("shop", "event_type", 1), ("shop", "tenant", 0), ("without-outbox", "event_type", 0)]
+    {
+        let mut account = Account::default();
+        account.add_outbox("shop");
+        account.add_consumer("ledger", "book");
+        account.subscribe("ledger-book", &topic(publisher)).filter = Some(json!({key: ["a"]}).to_string());
+        let (_, report) = account.serve().await.ask("doctor --stack ledger");
+        let all = ["findings", "warnings"].into_iter().flat_map(|list| report[list].as_array().unwrap());
+        assert_eq!(all.filter(|one| one["check"] == "filter-key").count(), count, "{report}");
+    }
+}
+
 /// Leaves the topic of the alarms with a subscriber.
 async fn alarms_are_a_warning_until_they_reach_somebody(tool: &Tool<'_>, config: &aws_config::SdkConfig) {
     let assert_warning = |problem: &str| {
@@ -128,15 +146,29 @@ async fn alarms_are_a_warning_until_they_reach_somebody(tool: &Tool<'_>, config:
     sns.subscribe().topic_arn(ALARMS).protocol("sqs").endpoint(pager).send().await.unwrap();
 }
 
+/// Leaves the filter with the key that the doctor has named.
+async fn a_filter_with_a_wrong_key_is_a_mistake(tool: &Tool<'_>, sns: &aws_sdk_sns::Client) {
+    let types = ["OrderPlaced", "StockRejected", "PaymentDeclined"];
+    set_billing_filter(sns, &json!({"type": types})).await;
+    let (status, report) = tool.json(&["doctor"]);
+    let [finding] = &report["findings"].as_array().unwrap()[..] else { panic!("{report}") };
+    assert_eq!(json!([status, finding["resource"], finding["check"]]), json!([1, "billing", "filter-key"]));
+    let key = finding["fix"].as_str().unwrap().split('"').nth(1).unwrap();
+    set_billing_filter(sns, &json!({key: types})).await;
+}
+
+async fn set_billing_filter(sns: &aws_sdk_sns::Client, filter: &Value) {
+    let subscriptions = sns.list_subscriptions().send().await.unwrap();
+    let billing = subscriptions.subscriptions().iter().find(|one| one.endpoint().unwrap().contains("Billing")).unwrap();
+    let change = sns.set_subscription_attributes().subscription_arn(billing.subscription_arn().unwrap());
+    change.attribute_name("FilterPolicy").attribute_value(filter.to_string()).send().await.unwrap();
+}
+
 /// Leaves the system without a mistake, but with the warnings.
 async fn a_typo_in_a_filter_is_a_warning(tool: &Tool<'_>, sns: &aws_sdk_sns::Client) {
     let (_, report) = tool.json(&["doctor"]);
     assert_eq!((&report["warnings"], &report["unread"]), (&json!([]), &json!([])));
-    let subscriptions = sns.list_subscriptions().send().await.unwrap();
-    let billing = subscriptions.subscriptions().iter().find(|one| one.endpoint().unwrap().contains("Billing")).unwrap();
-    let change = sns.set_subscription_attributes().subscription_arn(billing.subscription_arn().unwrap());
-    let filter = json!({"event_type": ["OrderPlace", "StockRejected", "PaymentDeclined"]});
-    change.attribute_name("FilterPolicy").attribute_value(filter.to_string()).send().await.unwrap();
+    set_billing_filter(sns, &json!({"event_type": ["OrderPlace", "StockRejected", "PaymentDeclined"]})).await;
 
     let (status, report) = tool.json(&["doctor"]);
     let warnings = report["warnings"].as_array().unwrap().iter();

@@ -4,6 +4,7 @@ mod system;
 use serde_json::json;
 use system::{CASES, Changed, DEAD, QUEUE, RELAY_DEAD, function};
 
+use super::agreement::wrong_keys;
 use super::{run, warnings};
 use crate::deployment::facts::Facts;
 use crate::deployment::subscriptions::Subscription;
@@ -14,7 +15,8 @@ fn good() -> Facts {
 }
 
 fn checks(facts: &Facts) -> Vec<&'static str> {
-    let warnings = warnings(facts).into_iter().map(|warning| warning.finding);
+    let keys = facts.system.consumers().flat_map(|one| wrong_keys(one, None, &facts.subscriptions, &facts.senders));
+    let warnings = warnings(facts).into_iter().chain(keys).map(|warning| warning.finding);
     run(facts).into_iter().chain(warnings).map(|finding| finding.check).collect()
 }
 

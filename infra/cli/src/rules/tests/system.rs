@@ -117,7 +117,7 @@ impl Changed<'_> {
             sender: self.topic(),
             queue,
             dead_letters: self.only("subscription.dead_letters", DEAD),
-            filter: json!({"event_type": ["OrderPlaced"]}),
+            filter: self.get("subscription.filter"),
             ..Subscription::default()
         };
         let queues = [self.only("subscription.exists", &self.queue().arn), self.only("dead_letters.shared", "other")];
