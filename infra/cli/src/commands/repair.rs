@@ -1,12 +1,30 @@
-//! The advice for lost events, which `trace` and `reconcile` share.
+//! The advice for lost events, which `trace`, `reconcile` and `replay` share.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+use serde::Serialize;
 
 use super::events::Events;
+use crate::deployment::address::Address;
+use crate::deployment::aws::Aws;
 use crate::deployment::connections::{Broken, Connections, Outbox};
+use crate::deployment::judge::Doubt;
+use crate::deployment::queue::{self, Queue};
 use crate::deployment::system::{Function, System};
-use crate::shell::option;
+use crate::shell::{option, resume};
+use crate::wording::count;
 
 /// SNS and EventBridge keep no history of their subscriptions.
-pub(crate) const ONLY_LOOKS_LOST: &str = "if the consumer has subscribed later or its filter was widened, earlier events only look lost; a replay with --from excludes them";
+pub(crate) const ONLY_LOOKS_LOST: &str = "If the consumer has subscribed later or its filter was widened, earlier events only look lost, and a replay would apply them. To leave them out, set --from to the time of that change.";
+
+/// A command that is right only if something holds that a person must confirm. It never stands in `next`, which scripts run unread.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(crate) struct Conditional {
+    /// Completes "Only if".
+    pub(crate) condition: String,
+    pub(crate) command: String,
+}
 
 /// Returns the command that sends a consumer the selected events that it has not applied.
 pub(crate) fn replay(
@@ -23,6 +41,89 @@ pub(crate) fn replay(
     format!("oncebox replay --missing{consumer}{table}{}{}", events.options(), system.scope)
 }
 
+/// Extends a [`replay`] to the events whose only doubt is that they are older than the queue.
+pub(crate) fn after_recreated_queue(who: &str, replay: &str) -> Conditional {
+    Conditional {
+        condition: format!("the queue of {who} was created again, and {who} has kept its name and its handlers"),
+        command: replay.replacen("--missing", "--missing --queue-recreated", 1),
+    }
+}
+
+/// Returns what a person must check before a doubtful event is sent.
+pub(crate) fn check(doubt: &Doubt) -> String {
+    const CATCH_UP: &str =
+        "if the consumer is new, let it catch up as in docs/how-to/replay.md, or leave such events out with --from";
+    match doubt {
+        Doubt::UnreadSubscription | Doubt::UnevaluatedFilter => {
+            "compare the event with the subscription's filter".into()
+        }
+        Doubt::Transformed => "check in the consumer's data whether the transformed event has arrived".into(),
+        Doubt::Edited => "check in the consumer's data whether the edited message has arrived".into(),
+        Doubt::NoKey | Doubt::UnreadRecords => "check the consumer's data and its quarantine".into(),
+        Doubt::OlderThan(_) => {
+            format!("check in the consumer's data whether old code or an earlier inbox has applied it; {CATCH_UP}")
+        }
+        Doubt::Moved(other) => {
+            format!("if the handler has moved from {other}, nothing is lost, and a replay would double the effect")
+        }
+        Doubt::UnknownHandlers(other) => format!("repeat this command when the function of {other} can be invoked"),
+        Doubt::OlderThanQueue => format!("if only the queue is new, run the replay under \"Only if\"; {CATCH_UP}"),
+    }
+}
+
+/// Returns how to leave out a moved handler's events, as the end of a sentence. `last` is when the last one was written.
+pub(crate) fn leave_out(doubt: &Doubt, last: i64) -> String {
+    let from = Timestamp::from_millisecond(last + 1).ok().filter(|_| matches!(doubt, Doubt::Moved(_)));
+    from.map(|from| format!("; to compare only later events, run reconcile with --from {from}")).unwrap_or_default()
+}
+
+/// Returns what to do or to know before events are replayed to these consumers. Each caution appears once.
+pub(crate) async fn cautions<'a>(
+    aws: &Aws,
+    system: &System,
+    connections: &Connections,
+    consumers: impl IntoIterator<Item = &'a Function>,
+) -> Vec<String> {
+    let consumers = BTreeMap::from_iter(consumers.into_iter().map(|consumer| (&consumer.name, consumer)));
+    let (mut cautions, mut ordered, scope) = (Vec::new(), BTreeSet::new(), &system.scope);
+    for &consumer in consumers.values() {
+        let who = system.label(consumer);
+        if consumer.is_paused() {
+            let commands = resume(system.unique_name(consumer), consumer.is_restored(), scope);
+            let first = commands.into_iter().next().unwrap_or_default();
+            cautions
+                .push(format!("{who} is paused, so these events can still be in its queue. Resume it first: {first}"));
+        }
+        let letters = dead_letters(aws, connections, consumer).await;
+        if letters > 0 {
+            cautions.push(format!(
+                "{who} has {}, which can include these events. Move dead letters back first, with the command from: oncebox status{scope}",
+                count(letters, "dead letter")
+            ));
+        }
+        ordered.extend(consumer.queues().any(|mapping| mapping.source.is_fifo()).then_some(who));
+    }
+
+    if !ordered.is_empty() {
+        cautions.push(format!(
+            "The FIFO queue of {} gets a replayed event out of order: after the later events of its entity, and before any that are \
+             in quarantine. Check that it cannot overwrite a newer value.",
+            Vec::from_iter(ordered).join(" and ")
+        ));
+    }
+    cautions.extend((!consumers.is_empty()).then(|| ONLY_LOOKS_LOST.to_owned()));
+    cautions
+}
+
+/// Counts the messages in the dead-letter queues of a consumer's queues and subscriptions.
+async fn dead_letters(aws: &Aws, connections: &Connections, consumer: &Function) -> usize {
+    let of_queues = consumer.queues().filter_map(|mapping| connections.queue(&mapping.source)?.dead_letters.as_deref());
+    let subscriptions = connections.subscriptions.all.iter().filter(|one| consumer.reads(&one.queue));
+    let arns = BTreeSet::from_iter(of_queues.chain(subscriptions.filter_map(|one| one.dead_letters.as_deref())));
+    let queues = aws.gaps.note_detail(Queue::read_each(aws, &Vec::from_iter(arns)).await);
+    queues.iter().flatten().map(|queue| queue.waiting + queue.in_flight).sum()
+}
+
 /// Returns the command that shows what a restore has lost.
 pub(crate) fn restore(system: &System) -> String {
     format!("oncebox replay --restore --dry-run{}", system.scope)
@@ -33,7 +134,13 @@ pub(crate) fn subscribe(who: &str, broken: &Broken) -> String {
     format!("{who} is not connected: {}; first {}, and then replay", broken.problem(), broken.remedy())
 }
 
-/// Names the consumers whose only topic is gone.
+/// Names the consumers whose queue or only topic is gone.
 pub(crate) fn cut_off(system: &System, connections: &Connections) -> Vec<String> {
-    connections.cut_off(system).iter().map(|(consumer, broken)| subscribe(system.label(consumer), broken)).collect()
+    let without_topic =
+        connections.cut_off(system).into_iter().map(|(consumer, broken)| subscribe(system.label(consumer), &broken));
+    let without_queue = connections.deleted_queues.iter().filter_map(|arn| {
+        let (who, name) = (system.label(system.consumers().find(|consumer| consumer.reads(arn))?), queue::name(arn));
+        Some(format!("{who} is not connected: its queue {name} does not exist; first create the queue again, with its policy and its subscription"))
+    });
+    without_topic.chain(without_queue).collect()
 }

@@ -10,6 +10,9 @@ pub(crate) struct Answer {
     pub(crate) verdict: Verdict,
     #[serde(default)]
     pub(crate) error: String,
+    /// Whether the event is a duplicate because of a final discard.
+    #[serde(default, rename = "discarded")]
+    pub(super) is_discarded: bool,
 }
 
 /// The verdicts of the library, as a dry run means them.
@@ -51,7 +54,7 @@ impl Verdict {
 
 impl Answer {
     pub(super) fn none(error: String) -> Self {
-        Self { verdict: Verdict::NoAnswer, error }
+        Self { verdict: Verdict::NoAnswer, error, is_discarded: false }
     }
 
     pub(super) fn is_out_of_time(&self) -> bool {

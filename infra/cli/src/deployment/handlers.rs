@@ -6,8 +6,10 @@ use serde_json::{Value, json};
 
 use super::aws::Aws;
 use super::dry_run;
+use super::invoker::Invoker;
 use super::subscriptions::Subscription;
 use super::system::{CONCURRENT_REQUESTS, Function, System};
+use crate::failure::Failure;
 
 #[derive(Debug, Clone, Default, Deserialize)]
 pub(crate) struct Handlers {
@@ -36,13 +38,7 @@ pub(crate) async fn read<'a>(
 }
 
 async fn ask<'a>(aws: &Aws, consumer: &'a Function) -> Option<(&'a Function, Handlers)> {
-    let request = json!({"Records": [], "list_handlers": true});
-    // An earlier release answers as it does to an empty batch.
-    let read = |answer: Value| match answer.get("batchItemFailures") {
-        Some(_) => Some(None),
-        None => serde_json::from_value(answer).ok().map(Some),
-    };
-    match dry_run::request(aws, consumer, &request, read).await {
+    match list(aws, None, consumer).await {
         Ok(handlers) => Some((consumer, handlers?)),
         Err(failure) => {
             aws.gaps.add_expected(format!(
@@ -52,4 +48,19 @@ async fn ask<'a>(aws: &Aws, consumer: &'a Function) -> Option<(&'a Function, Han
             None
         }
     }
+}
+
+/// Asks a consumer for its handlers. Returns `None` for a release that cannot list them.
+pub(super) async fn list(
+    aws: &Aws,
+    invoker: Option<&Invoker>,
+    consumer: &Function,
+) -> Result<Option<Handlers>, Failure> {
+    let request = json!({"Records": [], "list_handlers": true});
+    // An earlier release answers as it does to an empty batch.
+    let read = |answer: Value| match answer.get("batchItemFailures") {
+        Some(_) => Some(None),
+        None => serde_json::from_value(answer).ok().map(Some),
+    };
+    dry_run::request_with(aws, invoker, consumer, &request, read).await
 }

@@ -16,7 +16,11 @@ impl Print for Comparison {
             screen.line("The last minute is left out, because its events can be on their way; --until changes this.");
         }
         if self.written == 0 {
-            screen.line(format!("No event is selected, so nothing was compared. {CHECK_SELECTION}"));
+            screen.line("No event is selected, so nothing was compared.");
+            if self.refused.is_empty() {
+                screen.all_clear(CHECK_SELECTION);
+            }
+            screen.refused(&self.refused);
             screen.list("Broken connections", self.broken.clone());
             return screen.list("Left out", self.left_out.clone());
         }
@@ -42,13 +46,22 @@ impl Print for Comparison {
         if self.differences.len() < self.differences_total {
             screen.line(format!("… and {} more (--limit)", self.differences_total - self.differences.len()));
         }
-        let doubts = self.doubts.iter().map(|Doubts { consumer, outbox, events, example, doubt, check }| {
-            format!("{consumer}, {} of {outbox} such as {example}: it {doubt}; {check}", count(*events, "event"))
-        });
-        screen.list("Doubtful, so no replay is printed", doubts);
+        screen.refused(&self.refused);
+        for Doubts { consumer, outbox, events, example, doubt, check, .. } in &self.doubts {
+            let mut lines =
+                vec![format!("Example: {example}"), format!("Cause: {}", doubt.cause()), format!("To do: {check}")];
+            if self.doubts.iter().any(|other| other.consumer == *consumer && other.outbox != *outbox) {
+                lines.insert(0, format!("Outbox: {outbox}"));
+            }
+            screen.list(
+                &format!("{consumer} has {}, which {}", count(*events, "doubtful event"), doubt.finding()),
+                lines,
+            );
+        }
         screen.list("Broken connections", self.broken.clone());
         screen.list("Left out", self.left_out.clone());
-        screen.list("Before a replay", self.caution.map(str::to_owned));
+        screen.before_replay(&self.before_replay);
+        screen.conditional(&self.conditional);
         screen.next(self.next.clone());
     }
 }

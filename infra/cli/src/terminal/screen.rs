@@ -1,14 +1,16 @@
 //! Prints reports as lines and tables, or as JSON.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;
 
+use crate::commands::repair::Conditional;
 use crate::commands::report::Report;
 use crate::deployment::gaps::{Gaps, Weight};
 use crate::failure::{Failure, INTERRUPTED, NO_ANSWER};
-use crate::wording::{is_unprintable, printable};
+use crate::wording::{count, is_unprintable, printable};
 
 /// A report that can be printed for people.
 pub(crate) trait Print {
@@ -31,7 +33,7 @@ enum Block {
         rows: Vec<Vec<String>>,
     },
     /// Lines below a title.
-    List(&'static str, Vec<String>),
+    List(String, Vec<String>),
 }
 
 impl Screen {
@@ -64,15 +66,43 @@ impl Screen {
         self.list("Next", next);
     }
 
+    /// Adds commands below their conditions.
+    pub(crate) fn conditional<'a>(&mut self, commands: impl IntoIterator<Item = &'a Conditional>) {
+        for same in Vec::from_iter(commands).chunk_by(|one, other| one.condition == other.condition) {
+            let Some(Conditional { condition, .. }) = same.first() else { continue };
+            self.list(&format!("Only if {condition}"), same.iter().map(|one| one.command.clone()));
+        }
+    }
+
+    pub(crate) fn before_replay(&mut self, cautions: &[String]) {
+        self.list("Before a replay", cautions.iter().map(|caution| format!("- {caution}")));
+    }
+
+    /// Adds how many events each filter refuses.
+    pub(crate) fn refused(&mut self, refused: &BTreeMap<String, usize>) {
+        let counts = refused.iter().map(|(consumer, events)| format!("{consumer}: {}", count(*events, "event")));
+        let limit =
+            (!refused.is_empty()).then(|| "If a filter was narrowed, earlier losses are among these.".to_owned());
+        self.list("Refused by today's filter", counts.chain(limit));
+    }
+
     fn unread(&mut self, gaps: Vec<String>) {
-        self.0.retain(|block| gaps.is_empty() || !matches!(block, Block::AllClear(_)));
+        self.0.retain_mut(|block| match block {
+            Block::AllClear(_) => gaps.is_empty(),
+            // A source can be left out because it could not be read.
+            Block::List(_, lines) => {
+                lines.retain(|line| !gaps.contains(line));
+                !lines.is_empty()
+            }
+            _ => true,
+        });
         self.list("This answer is incomplete", gaps);
     }
 
-    pub(crate) fn list(&mut self, title: &'static str, lines: impl IntoIterator<Item = String>) {
+    pub(crate) fn list(&mut self, title: &str, lines: impl IntoIterator<Item = String>) {
         let lines: Vec<String> = lines.into_iter().map(|line| printable(&line)).collect();
         if !lines.is_empty() {
-            self.0.push(Block::List(title, lines));
+            self.0.push(Block::List(printable(title), lines));
         }
     }
 

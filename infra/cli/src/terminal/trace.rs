@@ -29,6 +29,8 @@ impl Print for Trace {
         let is_useful = !self.focus.aggregate.is_empty() || self.further_checks.is_empty();
         let whole_story = self.whole_story.clone().filter(|_| is_useful);
         screen.list("Other events of its entity can have stopped. For the whole story", whole_story);
+        screen.before_replay(&self.before_replay);
+        screen.conditional(self.conditional.iter().chain(&self.discards));
         screen.next(self.next.clone());
     }
 }
@@ -48,6 +50,13 @@ fn event(parent: &Event) -> Node {
         let emitted = caused.extract_if(.., |one| *what == What::Applied && one.emitted_by.as_ref() == Some(who));
         let text = format!("{who} {}{stop}  {detail}", what.name());
         children.push(Node { at: *at, text, children: emitted.map(event).collect() });
+    }
+    for (who, filter) in &parent.refused_by {
+        children.push(Node {
+            at: None,
+            text: format!("{who} refuses it by its filter  {filter}"),
+            children: Vec::new(),
+        });
     }
     children.extend(caused.into_iter().map(event));
     Node { at: None, text: format!("{event_type}  {event_id}  {aggregate}"), children }

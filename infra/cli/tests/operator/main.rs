@@ -9,6 +9,7 @@ mod caps;
 mod denied_topics;
 mod discovery;
 mod doctor;
+mod doubts;
 mod erase;
 mod existing_system;
 mod fifo;

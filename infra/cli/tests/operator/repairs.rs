@@ -212,7 +212,7 @@ async fn a_printed_replay_stays_within_the_selection() {
     [Event::new("early", "o-1"), late].iter().for_each(|event| account.publish("shop", event));
     let aws = account.serve().await;
     let (_, comparison) = aws.ask(&format!("reconcile --from {}", time(now() - DAY - HOUR)));
-    assert!(comparison["caution"].as_str().unwrap().contains("--from excludes them"), "{comparison}");
+    assert!(comparison["caution"].as_str().unwrap().contains("set --from to the time of that change"), "{comparison}");
     assert_eq!(ids(aws.repair(&comparison)), ["late"]);
 }
 
@@ -292,8 +292,9 @@ async fn lost_events_of_a_fifo_queue_return_in_their_order_whatever_their_ids() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trace_says_what_waits_in_a_fifo_queue_and_what_does_not() {
     let mut account = fifo_shop();
-    let [poison, retried, behind] = ["poison", "retried", "behind"].map(|id| Event::new(id, "o-1"));
-    [&poison, &retried, &behind].iter().for_each(|event| account.publish("shop", event));
+    let [lost, poison, retried, behind] = [(1, "lost"), (2, "poison"), (3, "retried"), (4, "behind")]
+        .map(|(sequence, id)| Event { sequence, ..Event::new(id, "o-1") });
+    [&lost, &poison, &retried, &behind].iter().for_each(|event| account.publish("shop", event));
     account.quarantine(BILLING, &poison, "shop-billing.fifo");
     account.log.push(json!({"error": "down", "spans": [{"event_id": "retried", "aggregate_id": "o-1"}]}));
     account.in_flight = 2;
@@ -302,8 +303,61 @@ async fn a_trace_says_what_waits_in_a_fifo_queue_and_what_does_not() {
     assert!(aws.tell("trace poison").1.contains("later events of this entity do not wait"));
     let (status, told) = aws.tell("trace behind");
     assert!(status == 1 && told.contains("oncebox trace retried") && !told.contains("crashes"), "{told}");
+    assert_eq!(replays(&aws.ask("trace lost").1).len(), 1, "it does not wait behind a later event");
     aws.account().apply(BILLING, "retried", now());
     assert_eq!(replays(&aws.ask("trace behind").1).len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_caution_stands_once_above_the_replays_and_their_question() {
+    let mut account = fifo_shop();
+    [Event::new("e-1", "o-1"), Event::new("e-2", "o-1"), Event::new("e-3", "o-2")]
+        .iter()
+        .for_each(|event| account.publish("shop", event));
+    account.dead_letters = Some(2);
+    let aws = account.serve().await;
+    let cautions = ["out of order", "2 dead letters", "time of that change"];
+    for (command, end) in [
+        ("reconcile", "Next:"),
+        ("trace Order#o-1", "Next:"),
+        ("replay --missing --consumer billing", "again?"),
+        ("replay", "again?"),
+    ] {
+        let (_, told) = aws.tell(command);
+        let (above, below) = told.split_once(end).unwrap();
+        assert!(
+            cautions.iter().all(|caution| above.matches(caution).count() == 1 && !below.contains(caution)),
+            "{told}"
+        );
+    }
+
+    aws.account().is_paused = true;
+    assert!(["reconcile", "trace e-1"].iter().all(|command| aws.tell(command).1.contains("oncebox resume billing")));
+    aws.repair(&aws.ask("reconcile").1);
+    for command in ["reconcile", "trace e-1", "replay --dry-run"] {
+        assert_eq!(aws.ask(command).1["before_replay"], json!([]), "{command}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_finally_discarded_event_is_neither_applied_nor_a_risk() {
+    let mut account = shop();
+    account.publish("shop", &Event::new("e-1", "o-1"));
+    account.apply(BILLING, "e-1", now());
+    let receipt = json!({"at": now() * 1000, "within": 1, "no_writes": true, "discarded": true});
+    account.tables.get_mut("shop-inbox").unwrap()[0].insert("oncebox_receipt".into(), text(receipt.to_string()));
+    let aws = account.serve().await;
+    for answer in [json!({"verdict": "duplicate", "discarded": true}), json!({"verdict": "no_answer"})] {
+        aws.account().verdicts.insert("e-1".into(), answer);
+        let (status, comparison) = aws.ask("reconcile");
+        assert_eq!((status, &comparison["consumers"]["billing"]["discarded"]), (0, &json!(1)), "{comparison}");
+        assert_eq!(aws.ask("trace e-1").1["steps"][2]["what"], "discarded");
+        let (_, forecast) = aws.ask("replay --dry-run");
+        assert_eq!((&forecast["forecasts"][0]["result"], &forecast["cautions"]), (&json!("discarded"), &json!([])));
+    }
+
+    aws.account().quarantine(BILLING, &Event::new("e-1", "o-1"), BILLING);
+    assert_eq!(aws.ask("trace e-1").1["next"][1], "oncebox quarantine discard e-1 --consumer billing --final");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -183,22 +183,27 @@ async fn no_command_reads_the_tables_of_another_stage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_that_cannot_be_compared_is_named_and_changes_no_status() {
-    let sources: [(&str, Change); 4] = [
-        ("KeepDays", |account| account.set("shop-relay", "OUTBOX_KEEP_DAYS", "0")),
-        ("kms:Decrypt", |account| account.denied.push("shop-outbox".into())),
-        ("no outbox was found", |account| drop(account.functions.remove("shop-relay"))),
-        ("another account", |account| {
+async fn a_source_that_cannot_be_compared_is_named_and_gives_no_answer_if_it_is_the_only_one() {
+    let sources: [(&str, i32, Change); 4] = [
+        ("KeepDays", 3, |account| account.set("shop-relay", "OUTBOX_KEEP_DAYS", "0")),
+        ("kms:Decrypt", 3, |account| account.denied.push("shop-outbox".into())),
+        ("no outbox was found", 0, |account| drop(account.functions.remove("shop-relay"))),
+        ("another account", 0, |account| {
             account.links.pop();
             account.admitted.insert(BOOK.to_owned(), vec!["arn:aws:sns:us-east-1:2:shop".into()]);
         }),
     ];
-    for (remedy, change) in sources {
-        for (has_outbox, expected) in [(true, 0), (false, 3)] {
+    for (remedy, beside_unread_outbox, change) in sources {
+        for (has_outbox, reads_it, expected) in
+            [(true, true, 0), (true, false, beside_unread_outbox), (false, false, 3)]
+        {
             let mut account = connected();
             change(&mut account);
             if has_outbox {
                 account.add_outbox("ledger");
+            }
+            if reads_it {
+                account.subscribe(BOOK, &topic("ledger"));
             }
             let aws = account.serve().await;
             let (status, comparison) = aws.ask("reconcile --stack ledger");
@@ -230,9 +235,9 @@ async fn a_quarantined_event_is_found_without_the_outbox_of_its_service() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_service_has_no_loss_and_can_catch_up() {
-    for part in [BOOK, "ledger-inbox", "ledger-quarantine"] {
+    for parts in [&[BOOK, "ledger-inbox", "ledger-quarantine"][..], &["ledger-inbox"], &["ledger-quarantine"]] {
         let mut account = connected();
-        account.created.insert(part.to_owned(), now() - DAY);
+        account.created.extend(parts.iter().map(|part| (part.to_string(), now() - DAY)));
         let aws = account.serve().await;
         for (selection, expected) in [("--stack ledger", 0), ("--stack ledger --stack shop", 1)] {
             let (status, comparison) = aws.ask(&format!("reconcile {selection}"));

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
+use crate::commands::repair::Conditional;
 use crate::commands::report::Report;
+use crate::deployment::judge::Doubt;
 
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Comparison {
@@ -20,6 +22,8 @@ pub(crate) struct Comparison {
     pub(crate) written: usize,
     pub(crate) published: usize,
     pub(crate) consumers: BTreeMap<String, Counts>,
+    /// How many events the filter of each consumer refuses today.
+    pub(crate) refused: BTreeMap<String, usize>,
     /// The first events that are not published, or not applied.
     pub(crate) differences: Vec<Difference>,
     pub(crate) differences_total: usize,
@@ -29,8 +33,11 @@ pub(crate) struct Comparison {
     pub(crate) broken: Vec<String>,
     /// The subscribers and sources that were not compared. They do not change the exit status.
     pub(crate) left_out: Vec<String>,
-    /// What to consider before the replays in `next`.
+    /// What to do or to know before any of the replays.
+    pub(crate) before_replay: Vec<String>,
+    /// The one of these cautions that is about filters.
     pub(crate) caution: Option<&'static str>,
+    pub(crate) conditional: Vec<Conditional>,
     pub(crate) next: Vec<String>,
 }
 
@@ -68,8 +75,16 @@ pub(crate) struct Doubts {
     pub(crate) events: usize,
     /// The id of the first event.
     pub(crate) example: String,
-    pub(crate) doubt: String,
-    pub(crate) check: &'static str,
+    #[serde(serialize_with = "as_text")]
+    pub(crate) doubt: Doubt,
+    pub(crate) check: String,
+    /// When the last event was written, in epoch milliseconds.
+    #[serde(skip)]
+    pub(super) last: i64,
+}
+
+fn as_text<S: Serializer>(doubt: &Doubt, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&doubt.text())
 }
 
 fn is_zero(count: &usize) -> bool {

@@ -61,9 +61,7 @@ pub(crate) async fn run(aws: &Aws, system: &System, events: &Events, limit: usiz
     connections.note_unread(&aws.gaps);
 
     let until = events.until.or_else(|| aws.database.now().checked_sub(USUAL_DELAY).ok());
-    let is_read = |outbox: &&Outbox| system.consumers().any(|consumer| connections.feeds(outbox, consumer));
-    let unkept =
-        connections.outboxes.iter().filter(|outbox| outbox.keep_days == 0 && outbox.is_selected).filter(is_read);
+    let unkept = connections.feeding(system).filter(|outbox| outbox.keep_days == 0 && outbox.is_selected);
     let comparison = Comparison {
         from: events.from.map(Timestamp::as_millisecond),
         until: until.map(Timestamp::as_millisecond),
@@ -89,7 +87,7 @@ pub(crate) async fn run(aws: &Aws, system: &System, events: &Events, limit: usiz
         }
     }
     reading.explain_nothing(events, &tally.comparison);
-    Ok(tally.finish(events))
+    Ok(tally.finish(events).await)
 }
 
 /// Lists an outbox as compared, and notes if it does not keep the whole period.
@@ -126,12 +124,12 @@ impl<'a> Reading<'a> {
                 events.retain(|event| {
                     let is_compared = compared.matches(event);
                     *seen = (*seen).max(if is_compared { Seen::Compared } else { Seen::OfLastMinute });
-                    is_compared && is_meant(event)
+                    is_compared
                 });
                 ask(events)
             }));
             while let Some((events, judgements)) = batches.try_next().await? {
-                tally.add_written(&events);
+                tally.add_written(&Vec::from_iter(events.iter().filter(|event| is_meant(event))));
                 for (consumer, judgements) in consumers.iter().zip(judgements) {
                     events.iter().zip(judgements).for_each(|(event, one)| tally.add(consumer, outbox, event, one));
                 }
@@ -150,6 +148,10 @@ impl<'a> Reading<'a> {
         let Some(keep_days) = compared.map(|outbox| outbox.keep_days).max() else {
             return gaps.add("no outbox could be compared".to_owned());
         };
+        let feeding = Vec::from_iter(self.connections.feeding(self.system));
+        if !feeding.is_empty() && !feeding.iter().any(|outbox| comparison.outboxes.contains(&outbox.table)) {
+            return gaps.add("no outbox that feeds the selected consumers could be compared".to_owned());
+        }
         if let Some(aggregate) = self.read.aggregate.as_ref().filter(|_| self.seen == Seen::Nothing) {
             gaps.add(format!(
                 "{aggregate} has no kept event, so nothing was compared; check its type and id, also for upper and lower \

@@ -24,6 +24,8 @@ pub(super) struct Tally<'a> {
     limit: usize,
     /// By the names of function and outbox.
     losses: BTreeMap<(&'a str, &'a str), Losses<'a>>,
+    /// Likewise, the events whose only doubt is that they are older than the queue.
+    before_queue: BTreeMap<(&'a str, &'a str), Losses<'a>>,
     /// The commands that list what is in quarantine.
     lists: BTreeSet<String>,
     needs_redo: bool,
@@ -48,11 +50,11 @@ impl<'a> Tally<'a> {
         comparison: Comparison,
         limit: usize,
     ) -> Self {
-        let (losses, lists) = Default::default();
-        Self { aws, system, connections, comparison, limit, losses, lists, needs_redo: false }
+        let (losses, before_queue, lists) = Default::default();
+        Self { aws, system, connections, comparison, limit, losses, before_queue, lists, needs_redo: false }
     }
 
-    pub(super) fn add_written(&mut self, events: &[StoredEvent]) {
+    pub(super) fn add_written(&mut self, events: &[&StoredEvent]) {
         for consumer in self.system.consumers() {
             self.counts(self.system.label(consumer));
         }
@@ -66,9 +68,13 @@ impl<'a> Tally<'a> {
     }
 
     pub(super) fn add(&mut self, consumer: &'a Function, outbox: &'a Outbox, event: &StoredEvent, judged: Judgement) {
-        let (who, Judgement { state, answer }) = (self.system.label(consumer), judged);
+        let (who, Judgement { state, answer, .. }) = (self.system.label(consumer), &judged);
         let reason = || answer.as_ref().map(|answer| answer.reason());
         let (counter, difference): (fn(&mut Counts) -> &mut usize, Option<String>) = match state {
+            State::NotSent if self.connections.refusing_filter(consumer, outbox, event).is_some() => {
+                *self.comparison.refused.entry(who.to_owned()).or_default() += 1;
+                return;
+            }
             State::Unpublished | State::NotSent | State::Ignored => return,
             State::Applied => (|counts| &mut counts.applied, None),
             State::LostInRestore => {
@@ -80,9 +86,15 @@ impl<'a> Tally<'a> {
                 self.lists.insert(format!("oncebox quarantine list{options}"));
                 (|counts| &mut counts.quarantined, Some("in quarantine".to_owned()))
             }
-            State::Discarded => (|counts| &mut counts.discarded, None),
+            State::Discarded | State::FinallyDiscarded => (|counts| &mut counts.discarded, None),
             State::Unsubscribed => (|counts| &mut counts.missing, Some("not subscribed".to_owned())),
-            State::Doubtful(doubt) => (|counts| &mut counts.doubtful, self.add_doubt(consumer, outbox, event, doubt)),
+            State::Doubtful(doubt) => {
+                self.add_doubt(consumer, outbox, event, doubt);
+                (
+                    |counts| &mut counts.doubtful,
+                    judged.weigh_doubt(who, &self.aws.gaps).then(|| doubt.finding().to_owned()),
+                )
+            }
             State::Unknown => {
                 let cause = answer.as_ref().map(|answer| answer.cause()).unwrap_or_default();
                 self.aws.gaps.add(format!("{who} did not say what it has applied: {cause}"));
@@ -102,7 +114,7 @@ impl<'a> Tally<'a> {
         let broken = self.connections.broken_for(consumer, outbox, event).map(|one| repair::subscribe(who, &one));
         let known = &mut self.comparison.broken;
         known.extend(broken.filter(|broken| !known.contains(broken)));
-        if state.is_replayed() || state == State::Unsubscribed {
+        if state.is_replayed() || *state == State::Unsubscribed {
             let losses = self.losses.entry((&consumer.name, &outbox.table));
             losses.or_insert_with(|| Losses::new(consumer, outbox)).add(event, self.limit);
         }
@@ -112,22 +124,24 @@ impl<'a> Tally<'a> {
         self.comparison.consumers.entry(who.to_owned()).or_default()
     }
 
-    /// Counts a doubt, and returns its state if it needs a person.
-    fn add_doubt(&mut self, consumer: &Function, outbox: &Outbox, event: &StoredEvent, doubt: Doubt) -> Option<String> {
-        let (who, text, all) = (self.system.label(consumer), doubt.text(), &mut self.comparison.doubts);
-        match all.iter_mut().find(|one| one.consumer == who && one.outbox == outbox.table && one.doubt == text) {
-            Some(known) => known.events += 1,
+    fn add_doubt(&mut self, consumer: &'a Function, outbox: &'a Outbox, event: &StoredEvent, doubt: &Doubt) {
+        let (who, all) = (self.system.label(consumer), &mut self.comparison.doubts);
+        match all.iter_mut().find(|one| one.consumer == who && one.outbox == outbox.table && one.doubt == *doubt) {
+            Some(known) => (known.events, known.last) = (known.events + 1, known.last.max(event.created_at)),
             None => all.push(Doubts {
                 consumer: who.to_owned(),
                 outbox: outbox.table.clone(),
                 events: 1,
                 example: id_of(event),
-                doubt: text,
-                check: doubt.check(),
+                doubt: doubt.clone(),
+                check: repair::check(doubt),
+                last: event.created_at,
             }),
         }
-
-        doubt.weigh(who, consumer, outbox, &self.aws.gaps).then(|| "may have been applied".to_owned())
+        if *doubt == Doubt::OlderThanQueue {
+            let losses = self.before_queue.entry((&consumer.name, &outbox.table));
+            losses.or_insert_with(|| Losses::new(consumer, outbox)).add(event, self.limit);
+        }
     }
 
     fn add_difference(&mut self, event: &StoredEvent, consumer: &str, state: String) {
@@ -145,7 +159,7 @@ impl<'a> Tally<'a> {
     }
 
     /// Returns the comparison with its advice, whose replays stay within the user's selection.
-    pub(super) fn finish(self, selected: &Events) -> Comparison {
+    pub(super) async fn finish(mut self, selected: &Events) -> Comparison {
         let (system, scope, mut next) = (self.system, &self.system.scope, Vec::new());
         if let Some(first) = self.comparison.differences.first() {
             next.push(command("trace", &first.aggregate, scope) + "   # shows where the events of an entity stopped");
@@ -157,8 +171,18 @@ impl<'a> Tally<'a> {
             next.extend(losses.selections(selected).into_iter().map(replay));
         }
 
-        let caution = (!self.losses.is_empty()).then_some(repair::ONLY_LOOKS_LOST);
-        Comparison { caution, next, ..self.comparison }
+        for losses @ Losses { consumer, outbox, .. } in self.before_queue.values() {
+            let replay = repair::replay(system, self.connections, consumer, outbox, &losses.period(selected));
+            self.comparison.conditional.push(repair::after_recreated_queue(system.label(consumer), &replay));
+        }
+        for doubts in &mut self.comparison.doubts {
+            doubts.check += &repair::leave_out(&doubts.doubt, doubts.last);
+        }
+
+        let receivers = self.losses.values().chain(self.before_queue.values()).map(|losses| losses.consumer);
+        let before_replay = repair::cautions(self.aws, system, self.connections, receivers).await;
+        let caution = (!before_replay.is_empty()).then_some(repair::ONLY_LOOKS_LOST);
+        Comparison { before_replay, caution, next, ..self.comparison }
     }
 }
 
@@ -178,13 +202,12 @@ impl<'a> Losses<'a> {
 
     /// Selects each entity, which needs no scan, or else the period. Either way, a replay keeps an entity's order.
     fn selections(&self, selected: &Events) -> Vec<Events> {
-        if let Some(entities) = &self.entities {
-            return entities
-                .iter()
-                .map(|entity| Events { aggregate: Some(entity.clone()), ..selected.clone() })
-                .collect();
-        }
+        let Some(entities) = &self.entities else { return vec![self.period(selected)] };
+        entities.iter().map(|entity| Events { aggregate: Some(entity.clone()), ..selected.clone() }).collect()
+    }
+
+    fn period(&self, selected: &Events) -> Events {
         let [from, until] = [self.first, self.last + 1].map(|at| Timestamp::from_millisecond(at).ok());
-        vec![Events { from, until, ..selected.clone() }]
+        Events { from, until, ..selected.clone() }
     }
 }

@@ -5,6 +5,8 @@
 mod plan;
 mod source;
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use oncebox::dynamodb::Item;
@@ -38,6 +40,9 @@ pub(crate) struct Replay {
     /// Send only what that consumer has lost, and nothing that is discarded, in quarantine or doubtful
     #[arg(long, requires = "consumer")]
     pub(crate) missing: bool,
+    /// Also send what is older than the queue. Only if the queue was created again, and the consumer has kept its name and handlers
+    #[arg(long, requires = "missing", conflicts_with = "restore")]
+    pub(crate) queue_recreated: bool,
     /// The outbox table, if several are selected, or if it is another service's
     #[arg(long, value_name = "TABLE", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) outbox: Option<String>,
@@ -67,6 +72,10 @@ pub(crate) struct Replayed {
     pub(crate) forecasts: Vec<Forecast>,
     /// The events that can have a wrong effect. `--missing` does not send them.
     pub(crate) cautions: Vec<Forecast>,
+    /// How many of the selected events the filter of each consumer refuses today.
+    pub(crate) refused: BTreeMap<String, usize>,
+    /// What to do or to know before the events are sent.
+    pub(crate) before_replay: Vec<String>,
     /// The subscribers without a forecast, and the events and sources that are not sent.
     pub(crate) left_out: Vec<String>,
     /// Whether `--missing` could not read what it needs to judge an event.
@@ -77,6 +86,9 @@ pub(crate) struct Replayed {
     pub(crate) is_dry_run: bool,
     #[serde(skip)]
     pub(crate) has_run: bool,
+    /// Whether the operator has seen the forecast.
+    #[serde(skip)]
+    pub(crate) was_explained: bool,
     pub(crate) published: usize,
     /// Event ids and errors of events that were not accepted.
     pub(crate) failed: Vec<(String, String)>,
@@ -89,7 +101,7 @@ pub(crate) struct Replayed {
 #[derive(Debug, Serialize)]
 pub(crate) struct Forecast {
     pub(crate) consumer: String,
-    /// `new`, or the name of another verdict than `applied`.
+    /// `new`, `discarded`, or the name of another verdict than `applied`.
     pub(crate) result: String,
     pub(crate) events: usize,
     /// The id of the first event, and its error.
@@ -112,12 +124,11 @@ pub(crate) async fn run(
     let source = Source::choose(system, &connections, replay)?;
     let plan = Plan::new(aws, system, &source, replay).await?;
 
-    let subscribers = source.other_subscribers(system);
     let mut replayed = Replayed {
         outbox: source.outbox.table.clone(),
         only_missing: replay.missing,
         is_dry_run: replay.writing.dry_run,
-        left_out: [subscribers.clone(), source.other_sources(system)].concat(),
+        left_out: [source.other_subscribers(system), source.other_sources(system)].concat(),
         ..Replayed::default()
     };
     plan.forecast(start.clone(), &mut replayed).await?;
@@ -136,10 +147,11 @@ pub(crate) async fn run(
     }
 
     if replay.writing.yes {
-        subscribers.iter().for_each(|subscriber| operator.tell(subscriber));
+        replayed.before_replay.iter().for_each(|caution| operator.tell(caution));
     } else {
         explain(&replayed)?;
-        operator.confirm(&replayed.question())?;
+        operator.confirm(&replayed.question(replay))?;
+        replayed.was_explained = true;
     }
     if let Some(quarantine) = source.record() {
         audit::record(aws, quarantine, &subject, &aws.user().await?, &command(replay, replay.after.as_deref())).await?;
@@ -156,10 +168,15 @@ pub(crate) async fn run(
 }
 
 impl Replayed {
-    fn question(&self) -> String {
+    fn question(&self, replay: &Replay) -> String {
         let events = count(self.events, "event");
         let of =
             |result: &str| self.cautions.iter().filter(|one| one.result == result).map(|one| one.events).sum::<usize>();
+        if replay.queue_recreated {
+            return format!(
+                "Answer yes only if the consumer has kept its name and its handlers. Publish {events} again?"
+            );
+        }
         if self.only_missing || self.cautions.is_empty() {
             return format!("Publish {events} again?");
         }
@@ -190,8 +207,13 @@ fn command(replay: &Replay, after: Option<&str>) -> String {
     let consumer = replay.consumer.as_ref().map(|name| option("consumer", name)).unwrap_or_default();
     let after = after.map(|position| option("after", position)).unwrap_or_default();
     let missing = if replay.missing { " --missing" } else { "" };
+    let recreated = if replay.queue_recreated { " --queue-recreated" } else { "" };
     let outbox = replay.outbox.as_ref().map(|table| option("outbox", table)).unwrap_or_default();
-    format!("oncebox replay{}{consumer}{missing}{outbox} --rate {}{after}", replay.events.options(), replay.rate)
+    format!(
+        "oncebox replay{}{consumer}{missing}{recreated}{outbox} --rate {}{after}",
+        replay.events.options(),
+        replay.rate
+    )
 }
 
 impl Report for Replayed {
@@ -223,7 +245,7 @@ mod tests {
 
     #[test]
     fn a_continuation_repeats_the_flags() {
-        let flags = "--type Paid --consumer ledger --missing --outbox shop --rate 5";
+        let flags = "--type Paid --consumer ledger --missing --queue-recreated --outbox shop --rate 5";
         let options = Replay::augment_args(clap::Command::new("replay")).no_binary_name(true);
         let replay = Replay::from_arg_matches(&options.get_matches_from(flags.split(' '))).unwrap();
         assert_eq!(command(&replay, Some("key")), format!("oncebox replay {flags} --after key"));

@@ -13,6 +13,7 @@ use tokio::sync::Mutex;
 use super::source::{Admission, Source};
 use super::{Forecast, Replay, Replayed};
 use crate::commands::events::selection;
+use crate::commands::repair;
 use crate::deployment::address::Address;
 use crate::deployment::aws::Aws;
 use crate::deployment::invoker::Invoker;
@@ -39,6 +40,7 @@ pub(super) struct Plan<'a> {
     replay: oncebox::operations::Replay,
     selection: Selection,
     only_missing: bool,
+    queue_recreated: bool,
     consumers: Vec<&'a Function>,
     invoker: Invoker,
     has_fifo: bool,
@@ -66,17 +68,20 @@ impl<'a> Plan<'a> {
         let (publisher, has_fifo) = (aws.publisher.clone(), destinations.all().any(Destination::is_fifo));
         let replay = oncebox::operations::Replay::new(aws.database.clone(), publisher, &*outbox.table, destinations);
         let (replay, invoker) = (replay.rows_per_second(options.rate), Invoker::new(aws, &consumers).await);
-        let (selection, only_missing) = (selection(&options.events), options.missing);
-        Ok(Self { aws, system, source, replay, selection, only_missing, consumers, invoker, has_fifo })
+        let (selection, only_missing, queue_recreated) =
+            (selection(&options.events), options.missing, options.queue_recreated);
+        Ok(Self { aws, system, source, replay, selection, only_missing, queue_recreated, consumers, invoker, has_fifo })
     }
 
     fn judge(&self) -> Judge<'_> {
         Judge::new(self.aws, self.system, self.source.connections, Some(&self.invoker))
+            .with_recreated_queue(self.queue_recreated)
     }
 
     /// Asks each consumer what it will do with the events.
     pub(super) async fn forecast(&self, start: Option<Item>, replayed: &mut Replayed) -> Result<(), Failure> {
-        let (outbox, judge, mut withheld) = (self.source.outbox, self.judge(), BTreeMap::new());
+        let (Source { connections, outbox, .. }, judge) = (self.source, self.judge());
+        let (mut withheld, mut refused, mut affected) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let ask = async |events: Vec<StoredEvent>| {
             let judged = self
                 .consumers
@@ -92,6 +97,11 @@ impl<'a> Plan<'a> {
                 // The relay publishes the others.
                 events.retain(|event| event.published_at.is_some());
                 events.retain(|event| {
+                    for consumer in
+                        self.consumers.iter().filter(|one| connections.refusing_filter(one, outbox, event).is_some())
+                    {
+                        *refused.entry(self.system.label(consumer).to_owned()).or_insert(0) += 1;
+                    }
                     let admission = self.source.admit(event, self.aws.database.now());
                     if let Admission::Withheld(reason) = admission {
                         *withheld.entry(reason).or_insert(0) += 1;
@@ -104,6 +114,9 @@ impl<'a> Plan<'a> {
                 let is_skipped = |one: &&Judgement| self.only_missing && !one.state.is_replayed();
                 replayed.events += events.len() - judged.iter().flatten().filter(is_skipped).count();
                 for (consumer, judgements) in self.consumers.iter().zip(judged) {
+                    if judgements.iter().any(|one| self.can_have_effect(&one.state)) {
+                        affected.insert(&consumer.name, *consumer);
+                    }
                     let judgements = self.received(consumer, &events).into_iter().zip(judgements);
                     judgements.for_each(|(event, one)| self.add(replayed, self.system.label(consumer), event, one));
                 }
@@ -112,7 +125,14 @@ impl<'a> Plan<'a> {
 
         let describe = |(reason, events)| format!("{} will not be sent, because {reason}", count(events, "event"));
         replayed.left_out.extend(withheld.into_iter().map(describe));
+        replayed.refused = refused;
+        replayed.before_replay = repair::cautions(self.aws, self.system, connections, affected.into_values()).await;
         Ok(())
+    }
+
+    fn can_have_effect(&self, state: &State) -> bool {
+        state.is_replayed()
+            || !self.only_missing && !matches!(state, State::Applied | State::Ignored | State::FinallyDiscarded)
     }
 
     fn received<'e>(&self, consumer: &Function, events: &'e [StoredEvent]) -> Vec<&'e StoredEvent> {
@@ -120,8 +140,10 @@ impl<'a> Plan<'a> {
         events.iter().filter(|event| !matches!(reach(event), Reach::Refused | Reach::Unsubscribed)).collect()
     }
 
-    fn add(&self, replayed: &mut Replayed, who: &str, event: &StoredEvent, Judgement { state, answer }: Judgement) {
-        let caution = match state {
+    fn add(&self, replayed: &mut Replayed, who: &str, event: &StoredEvent, judged: Judgement) {
+        let Judgement { state, answer, .. } = judged;
+        let caution = match &state {
+            State::FinallyDiscarded => self.only_missing.then(|| ("discarded", String::new())),
             State::Discarded => Some(("discarded", String::new())),
             State::Doubtful(doubt) => Some(("doubtful", doubt.text())),
             State::Quarantined => self.only_missing.then(|| ("in_quarantine", String::new())),
@@ -142,7 +164,8 @@ impl<'a> Plan<'a> {
         if answer.is_unanswered() {
             self.aws.gaps.add(format!("{who} did not say what it will do: {}", answer.cause()));
         }
-        count_in(&mut replayed.forecasts, who, answer.verdict.name(), event, &answer.error);
+        let result = if state == State::FinallyDiscarded { "discarded" } else { answer.verdict.name() };
+        count_in(&mut replayed.forecasts, who, result, event, &answer.error);
     }
 
     /// Says which events of a batch are sent. They are judged again, because the forecast can be hours old.

@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
-use oncebox::operations::{StoredEvent, event_key};
+use futures::TryStreamExt;
+use oncebox::event::Envelope;
+use oncebox::operations::{Selection, StoredEvent, event_key, event_time};
 use oncebox::outbox::Destination;
 
 use super::search::{Lead, id_in};
@@ -17,8 +19,10 @@ use crate::deployment::answer::Verdict;
 use crate::deployment::aws::Aws;
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::judge::{Doubt, Judge, Judgement, State};
+use crate::deployment::kept::KeptEvents;
 use crate::deployment::logs::{self, FailedAttempt, LAST_RETRY_MILLIS};
 use crate::deployment::occupied;
+use crate::deployment::outbox::Row;
 use crate::deployment::queue::Queue;
 use crate::deployment::system::{Function, Mapping, System};
 use crate::failure::Failure;
@@ -88,11 +92,11 @@ impl Delivery<'_> {
     /// Returns the step of a state. `is_stored` says that the consumer's tables already show a result.
     async fn explain(&self, outbox: &Outbox, event: &StoredEvent, judged: Judgement, is_stored: bool) -> Option<Step> {
         let step = |what, detail: &str| Step::new(None, self.consumer.owner(), what, detail);
-        let doubt = match judged.state {
+        let doubt = match &judged.state {
             State::Unpublished | State::NotSent | State::Ignored | State::Unsubscribed => return None,
             State::Applied => return (!is_stored).then(|| step(What::Applied, "its item says so, without a time")),
             // Their steps come from the tables, with what people have done.
-            State::Quarantined | State::Discarded => return None,
+            State::Quarantined | State::Discarded | State::FinallyDiscarded => return None,
             State::LostInRestore => {
                 let next = vec!["finish the restore, which this command begins:".into(), repair::restore(self.system)];
                 return Some(Step { next, ..step(What::LostInRestore, "the inbox row is there, but not the writes") });
@@ -104,7 +108,7 @@ impl Delivery<'_> {
             return Some(retried);
         }
         if let Some(doubt) = doubt {
-            return Some(self.doubtful(outbox, doubt));
+            return Some(self.doubtful(outbox, event, doubt, &judged));
         }
 
         let answer = judged.answer?;
@@ -116,25 +120,32 @@ impl Delivery<'_> {
             return Some(step(What::NoRecord, NO_RECORDS));
         }
         let record = if answer.verdict == Verdict::New { "not applied" } else { "no inbox row" };
-        let advice = format!("send {} what it has not applied; {}:", self.consumer.owner(), repair::ONLY_LOOKS_LOST);
+        let advice = format!("send {} what it has not applied:", self.consumer.owner());
         Some(self.in_queue(record, vec![advice, self.replay(outbox, event)]).await)
     }
 
-    fn doubtful(&self, outbox: &Outbox, doubt: Doubt) -> Step {
-        let who = self.consumer.owner();
-        let mut step = Step::new(None, who, What::Doubtful, format!("it {}", doubt.text()));
-        if doubt.weigh(who, self.consumer, outbox, &self.aws.gaps) {
-            step.next.push(format!("no replay is printed for the doubtful events of {who}; {}", doubt.check()));
-            return step;
+    fn doubtful(&self, outbox: &Outbox, event: &StoredEvent, doubt: &Doubt, judged: &Judgement) -> Step {
+        let (who, check) = (self.consumer.owner(), repair::check(doubt));
+        let detail = format!("it {}{}", doubt.text(), repair::leave_out(doubt, event.created_at));
+        let mut step = Step::new(None, who, What::Doubtful, detail);
+        if judged.weigh_doubt(who, &self.aws.gaps) {
+            step.next.push(format!("decide about the doubtful events of {who}; {check}"));
+        } else {
+            step.detail = format!("{}; {check}", step.detail);
         }
-        Step { detail: format!("{}; {}", step.detail, doubt.check()), ..step }
+        if *doubt == Doubt::OlderThanQueue {
+            step.conditional = Some(repair::after_recreated_queue(who, &self.replay(outbox, event)));
+            step.replays_to = Some(self.consumer.name.clone());
+        }
+        step
     }
 
     /// Reports a missing subscription, also if this event was applied in time, because the next one will be lost.
     fn broken_connection(&self, outbox: &Outbox, event: &StoredEvent) -> Option<Step> {
         let (who, broken) = (self.consumer.owner(), self.connections.broken_for(self.consumer, outbox, event)?);
         let next = vec![repair::subscribe(who, &broken) + ":", self.replay(outbox, event)];
-        Some(Step { next, ..Step::new(None, who, What::Unsubscribed, broken.problem()) })
+        let replays_to = Some(self.consumer.name.clone());
+        Some(Step { next, replays_to, ..Step::new(None, who, What::Unsubscribed, broken.problem()) })
     }
 
     /// Returns the replay of the event's whole entity, which keeps the order of its lost events.
@@ -190,7 +201,10 @@ impl Delivery<'_> {
     fn can_be_retried(&self, failure: &Step) -> bool {
         let is_overdue = failure.at.is_some_and(|at| self.aws.database.now().as_millisecond() - at > LAST_RETRY_MILLIS);
         let has_it = |queue: &Queue| queue.waiting > 0 || queue.in_flight > 0 && !is_overdue;
-        self.consumer.queues().any(|mapping| self.connections.queue(&mapping.source).is_none_or(has_it))
+        self.consumer.queues().any(|mapping| {
+            !self.connections.deleted_queues.contains(&mapping.source)
+                && self.connections.queue(&mapping.source).is_none_or(has_it)
+        })
     }
 
     fn failed_earlier(&self, attempts: &[FailedAttempt]) -> Option<Step> {
@@ -238,12 +252,13 @@ impl Delivery<'_> {
                     .push(format!("look for crashes in the log {log}, because no failure of this event was found"));
             }
             // The queue of a busy consumer is never empty, and a second copy does no harm.
+            step.replays_to = (!repair.is_empty()).then(|| self.consumer.name.clone());
             step.next.extend(repair);
         }
         Ok(step)
     }
 
-    /// Returns the id of an event of the same entity that is being retried, and so blocks its group in a FIFO queue.
+    /// Returns the id of an earlier event of the same entity that is being retried, and so blocks its group in a FIFO queue.
     async fn waits_for(&self, messages: usize) -> Option<String> {
         if messages == 0 || !self.consumer.queues().any(|mapping| mapping.source.is_fifo()) {
             return None;
@@ -258,6 +273,25 @@ impl Delivery<'_> {
         let mut keys = self.connections.publishing.event_keys(&last.event_id);
         keys.extend(source.map(|source| event_key(source, &last.event_id)).filter(|key| !keys.contains(key)));
         let applied = self.aws.gaps.note(occupied::applied(self.aws, self.consumer, &keys).await)?;
-        applied.is_empty().then_some(last.event_id)
+        (applied.is_empty() && !self.precedes(&last.event_id).await).then_some(last.event_id)
+    }
+
+    /// Returns whether this event is known to come before another one of its entity, which can be failing for lack of it.
+    async fn precedes(&self, other_id: &str) -> bool {
+        let Some(Row { table, event }) = &self.lead.row else {
+            return event_time(&self.lead.id).zip(event_time(other_id)).is_some_and(|(own, other)| own < other);
+        };
+        let selection = Selection {
+            aggregate: Some(event.aggregate.clone()),
+            event_id: Some(other_id.to_owned()),
+            ..Selection::default()
+        };
+        let others: Result<Vec<StoredEvent>, Failure> =
+            KeptEvents::new(self.aws, table, &selection).batches().try_concat().await;
+        let sequence = |event: &StoredEvent| Envelope::parse(&event.body).ok()?.sequence;
+        self.aws.gaps.note(others).iter().flatten().any(|other| match sequence(event).zip(sequence(other)) {
+            Some((own, theirs)) if own != theirs => own < theirs,
+            _ => event.created_at < other.created_at,
+        })
     }
 }

@@ -14,10 +14,11 @@ mod stored;
 pub(crate) mod story;
 mod timers;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::stream::{self, StreamExt};
 use oncebox::operations::event_key;
+use serde_json::Value;
 
 use self::delivery::Delivery;
 use self::search::Lead;
@@ -77,6 +78,8 @@ pub(crate) async fn run(aws: &Aws, system: &System, text: &str) -> Trace {
     let cut_off = repair::cut_off(system, connections);
     trace.has_cut_off_consumer = !cut_off.is_empty();
     trace.next.extend(cut_off);
+    let is_receiver = |one: &&Function| trace.steps().any(|step| step.replays_to.as_ref() == Some(&one.name));
+    trace.before_replay = repair::cautions(aws, system, connections, system.consumers().filter(is_receiver)).await;
     trace.add_gaps(&aws.gaps);
     trace
 }
@@ -238,6 +241,7 @@ impl Tracer<'_> {
             };
         }
         let steps = self.steps(&lead, stored).await;
+        let refused_by = self.refusals(&lead, &steps);
         let is_emitter =
             |one: &&Function| one.event_source().is_some_and(|source| lead.key == Some(event_key(source, &lead.id)));
         let emitted_by = system.consumers().find(is_emitter).map(|consumer| consumer.owner().to_owned());
@@ -246,7 +250,19 @@ impl Tracer<'_> {
         let is_unselected = outbox.is_some_and(|outbox| !outbox.is_selected);
         let event_id = row.map_or_else(|| target.clone(), |_| id.clone());
         let timeline = Timeline { event_id, event_type, aggregate, steps };
-        Some(Event { timeline, caused_by, emitted_by, caused: Vec::new(), id, key, is_unselected, target })
+        Some(Event { timeline, caused_by, emitted_by, caused: Vec::new(), refused_by, id, key, is_unselected, target })
+    }
+
+    /// Returns the filters that refuse an event, if it has reached no consumer.
+    fn refusals(&self, lead: &Lead, steps: &[Step]) -> BTreeMap<String, Value> {
+        let Self { system, connections, .. } = self;
+        let row =
+            lead.row.as_ref().filter(|_| steps.iter().all(|step| matches!(step.what, What::Written | What::Published)));
+        let refusal = |consumer| {
+            let filter = connections.refusing_filter(consumer, connections.outbox(&row?.table)?, &row?.event)?;
+            Some((system.label(consumer).to_owned(), filter))
+        };
+        system.consumers().filter_map(refusal).collect()
     }
 
     /// Completes what each function has stored, and puts it in order.

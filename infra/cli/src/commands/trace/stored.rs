@@ -6,6 +6,7 @@ use oncebox::operations::{Advice, CallState, PendingCall, PendingCallError, Pend
 use oncebox::quarantine::Reason;
 
 use super::story::{Step, What};
+use crate::commands::repair::Conditional;
 use crate::deployment::address::Address;
 use crate::deployment::audit::{self, Action};
 use crate::deployment::aws::Aws;
@@ -18,6 +19,8 @@ use crate::wording::time;
 
 /// How long after its record an edit can be stored.
 const EDIT_MILLIS: i64 = 60_000;
+const BY_HAND: &str = "you will do the event's work by hand, so that no copy may ever be applied";
+const REPLAY_LATER: &str = "you want to remove the message, but still be able to replay the event";
 const EDITED: &str = "edited, not yet redriven";
 
 #[derive(Debug, Default)]
@@ -90,14 +93,17 @@ impl Tables<'_> {
 
     async fn inbox(&self, key: &str, stored: &mut Stored) -> Result<(), Failure> {
         if let Some(applied) = self.function.applied(self.aws, key).await? {
-            let detail = if is_in_restore_span(self.function, applied.applied_at) {
-                "near the backup or after it; oncebox replay --restore --dry-run shows whether it is still lost"
+            let detail = if applied.is_discarded {
+                "finally, so every copy is a duplicate"
+            } else if is_in_restore_span(self.function, applied.applied_at) {
+                "near the backup or after it; `oncebox replay --restore --dry-run` shows whether it is still lost"
             } else if applied.is_redone {
                 "redone after a restore"
             } else {
                 ""
             };
-            stored.steps.push(Step::new(Some(applied.applied_at), self.function.owner(), What::Applied, detail));
+            let what = if applied.is_discarded { What::Discarded } else { What::Applied };
+            stored.steps.push(Step::new(Some(applied.applied_at), self.function.owner(), what, detail));
             stored.event_type = applied.event_type;
         }
         Ok(())
@@ -108,11 +114,12 @@ impl Tables<'_> {
         let who = self.function.owner();
         let entries = Quarantine::new(self.aws.database.clone(), table).find(who, key).await;
         let entries = entries.map_err(Failure::of(format!("read the quarantine {table}")))?;
+        let is_final = stored.steps.iter().any(|step| step.what == What::Discarded);
         for entry in &entries {
             stored.event_type.clone_from(&entry.event_type);
             stored.aggregate_id.clone_from(&entry.aggregate_id);
             stored.has_several_events |= entry.has_several_events();
-            stored.steps.push(Step { next: self.repair(entry), ..quarantined(entry) });
+            stored.steps.push(Step { next: self.repair(entry), discards: self.discards(entry), ..quarantined(entry) });
         }
         let mut failures: BTreeSet<i64> = entries.iter().map(|entry| entry.last_failed_at).collect();
         let actions = audit::find(self.aws, table, &format!("{who}#{key}")).await?;
@@ -126,6 +133,7 @@ impl Tables<'_> {
             }
             // The record is written first, so the action itself can have failed.
             let what = match name.as_str() {
+                "discard" if is_final => What::Action("discard requested"),
                 "discard" if entries.is_empty() => What::Discarded,
                 "discard" if entries.iter().all(|entry| entry.first_failed_at > *at) => What::DISCARDED_BEFORE,
                 "discard" => What::Action("discard requested"),
@@ -144,8 +152,15 @@ impl Tables<'_> {
             (_, true) => Some("applied after an edit"),
             _ => None,
         };
+        let allows_final = !is_final && !has(What::Applied) && !has(What::EDIT);
         for step in stored.steps.iter_mut().filter(|step| step.what == What::Quarantined) {
-            if let Some(settled) = settled.filter(|_| !stored.has_several_events) {
+            step.discards.retain(|_| allows_final);
+            if is_final {
+                step.next = vec![
+                    "the final discard of this event has not removed this message, so repeat it:".into(),
+                    self.command("discard", " --final"),
+                ];
+            } else if let Some(settled) = settled.filter(|_| !stored.has_several_events) {
                 let redrive = self.command("redrive", "") + "   # only if the event must be applied after all";
                 step.next =
                     vec![format!("this event was {settled}; remove this copy:"), self.command("discard", ""), redrive];
@@ -173,12 +188,17 @@ impl Tables<'_> {
             (None, None) => format!("{}: the response is unknown", call.provider),
         };
         stored.steps.push(Step::new(Some(call.started_at), who, What::Call, detail));
+        if stored.steps.iter().any(|step| step.what == What::Discarded) {
+            return Ok(());
+        }
         for step in stored.steps.iter_mut().filter(|step| step.what == What::Quarantined) {
             let Some(&reason) = Reason::ALL.iter().find(|reason| step.detail.starts_with(reason.as_str())) else {
                 continue;
             };
             let advice = call.advice(reason, now);
             step.needs_resolution = advice == Advice::AskProvider;
+            // A plain discard ends the call too, after which no replay applies the event.
+            step.discards.retain(|discard| discard.condition == BY_HAND && advice != Advice::Wait);
             let is_removed = advice == Advice::Discard && stored.has_several_events && step.detail.ends_with(EDITED);
             if let Some(next) = self.advise(&call, advice, stored.has_several_events).filter(|_| !is_removed) {
                 step.next = next;
@@ -249,6 +269,22 @@ impl Tables<'_> {
                 redrive,
             ],
             _ => vec!["fix the cause of the error, then send the message back:".into(), redrive],
+        }
+    }
+
+    /// Returns both discards, each with its purpose, if the message's owner can make a discard final.
+    fn discards(&self, entry: &Summary) -> Vec<Conditional> {
+        let Self { function, .. } = self;
+        let has_inbox =
+            !function.is_publisher() && !function.is_other_language && function.setting("INBOX_TABLE").is_some();
+        let discard = |(condition, flag): (&str, &str)| Conditional {
+            condition: condition.to_owned(),
+            command: self.command("discard", flag),
+        };
+        if has_inbox && entry.event_key.is_some() {
+            [(BY_HAND, " --final"), (REPLAY_LATER, "")].map(discard).into()
+        } else {
+            Vec::new()
         }
     }
 

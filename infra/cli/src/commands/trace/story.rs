@@ -1,9 +1,11 @@
 //! The report of a trace: a tree of events, and what each function did with them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Serialize, Serializer};
+use serde_json::Value;
 
+use crate::commands::repair::Conditional;
 use crate::commands::report::Report;
 use crate::commands::timers::Shown;
 use crate::deployment::audit::Action;
@@ -35,13 +37,19 @@ pub(crate) struct Trace {
     pub(crate) whole_story: Option<String>,
     /// The same as `unread` of every report.
     notes: Vec<String>,
+    /// What to do or to know before any of the replays.
+    pub(crate) before_replay: Vec<String>,
+    /// The replays that are not in `next`.
+    pub(crate) conditional: BTreeSet<Conditional>,
+    /// The ways to end a quarantined message without a redrive.
+    pub(crate) discards: BTreeSet<Conditional>,
     pub(crate) next: Vec<String>,
     /// The commands at the end of `next` that read what a cap has left out.
     #[serde(skip)]
     pub(crate) further_checks: Vec<String>,
     #[serde(skip)]
     pub(super) omits_other_entities: bool,
-    /// Whether a consumer's only topic is gone.
+    /// Whether a consumer's queue or only topic is gone.
     #[serde(skip)]
     pub(super) has_cut_off_consumer: bool,
     #[serde(skip)]
@@ -64,6 +72,9 @@ pub(crate) struct Event {
     pub(crate) caused_by: Option<String>,
     pub(crate) emitted_by: Option<String>,
     pub(crate) caused: Vec<Event>,
+    /// If no consumer gets the event: the filters that refuse it, by consumer.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) refused_by: BTreeMap<String, Value>,
     /// The id without the source, as other events name their cause.
     #[serde(skip)]
     pub(super) id: String,
@@ -91,6 +102,13 @@ pub(crate) struct Step {
     /// Whether a call may have been carried out, which only the provider knows.
     #[serde(skip)]
     pub(crate) needs_resolution: bool,
+    /// The function to which the advice replays events.
+    #[serde(skip)]
+    pub(super) replays_to: Option<String>,
+    #[serde(skip)]
+    pub(super) conditional: Option<Conditional>,
+    #[serde(skip)]
+    pub(super) discards: Vec<Conditional>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -166,7 +184,17 @@ impl Serialize for What {
 
 impl Step {
     pub(super) fn new(at: Option<i64>, who: &str, what: What, detail: impl Into<String>) -> Self {
-        Self { at, who: who.to_owned(), what, detail: detail.into(), next: Vec::new(), needs_resolution: false }
+        Self {
+            at,
+            who: who.to_owned(),
+            what,
+            detail: detail.into(),
+            next: Vec::new(),
+            needs_resolution: false,
+            replays_to: None,
+            conditional: None,
+            discards: Vec::new(),
+        }
     }
 
     pub(crate) fn is_stop(&self) -> bool {
@@ -242,8 +270,14 @@ impl Trace {
         }
         trace.events.sort_by(|one, other| one.event_id.cmp(&other.event_id));
         let mut seen = BTreeSet::new();
-        let advice = events.iter().flat_map(|event| &event.timeline.steps).map(|step| &step.next);
+        let steps = || events.iter().flat_map(|event| &event.timeline.steps);
+        trace.conditional = steps().filter_map(|step| step.conditional.clone()).collect();
+        trace.discards = steps().flat_map(|step| step.discards.clone()).collect();
+        let advice = steps().map(|step| &step.next);
         trace.next = advice.filter(|next| seen.insert(*next)).flatten().cloned().collect();
+        trace
+            .discards
+            .retain(|discard| !trace.next.iter().any(|line| line.split("   #").next() == Some(&discard.command)));
         while !events.is_empty() {
             let is_root = |event: &Event| !events.iter().any(|other| event.caused_by.as_ref() == Some(&other.id));
             // Producers can state any cause, so the causes can form a circle.

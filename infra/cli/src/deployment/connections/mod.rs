@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::stream::{self, StreamExt};
 use oncebox::operations::{StoredEvent, event_key};
 use oncebox::outbox::{Destination, Routes};
+use serde_json::Value;
 
 pub(crate) use self::broken::Broken;
 use super::aws::Aws;
@@ -47,10 +48,14 @@ pub(crate) struct Connections {
     pub(crate) subscriptions: Subscriptions,
     /// The consumers' queues that could be read, by ARN.
     queues: BTreeMap<String, Queue>,
+    /// The ARNs of their queues in this account that do not exist.
+    pub(crate) deleted_queues: BTreeSet<String>,
     /// The functions outside the selection.
     others: Vec<Function>,
     /// Why there can be more sources.
     unsearched: Vec<String>,
+    /// Those of these failures that can hide a loss of the selected consumers.
+    failed_reads: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -109,10 +114,24 @@ impl Connections {
         });
         let found: Vec<Result<Vec<Queue>, Failure>> = stream::iter(reads).buffered(CONCURRENT_REQUESTS).collect().await;
 
-        let unread = found.iter().filter_map(|queues| queues.as_ref().err());
-        let unread = Vec::from_iter(unread.map(|failure| format!("the senders of a queue are unknown: {failure}")));
-        let mut connections = Self::of_queues(aws, system, found.into_iter().flatten().flatten()).await;
-        connections.unsearched.extend(unread);
+        let queues = found.iter().flatten().flatten().cloned();
+        let mut connections = Self::of_queues(aws, system, queues).await;
+        if connections.has_unexplained_sender(system) {
+            connections.failed_reads = connections.unsearched.clone();
+        }
+        for (consumer, queues) in system.consumers().zip(found) {
+            let mut local = consumer.queues().map(|mapping| &mapping.source).filter(|arn| !system.is_remote(arn));
+            match queues {
+                Ok(_) => connections
+                    .deleted_queues
+                    .extend(local.filter(|arn| !connections.queues.contains_key(*arn)).cloned()),
+                Err(failure) => {
+                    let problem = format!("the senders of a queue are unknown: {failure}");
+                    connections.failed_reads.extend(local.next().map(|_| problem.clone()));
+                    connections.unsearched.push(problem);
+                }
+            }
+        }
 
         let buses = BTreeSet::from_iter(connections.outboxes.iter().flat_map(Outbox::addresses).map(str::to_owned));
         for bus in buses.iter().filter(|to| to.is_of_event_bridge() && !system.is_remote(to)) {
@@ -196,11 +215,21 @@ impl Connections {
         problems
     }
 
-    /// Notes the subscriptions of the selected outboxes that could not be read.
+    /// Notes the failed reads in this account that can hide a loss of the selected consumers.
     pub(crate) fn note_unread(&self, gaps: &Gaps) {
-        for unread in &self.own_subscriptions.unread {
-            gaps.note::<()>(Err(Failure::Failed(unread.problem.clone())));
+        let subscriptions = self.subscriptions.unread.iter().filter(|one| self.is_routed_to(&one.topic));
+        for problem in subscriptions.map(|one| &one.problem).chain(&self.failed_reads) {
+            gaps.note::<()>(Err(Failure::Failed(problem.clone())));
         }
+    }
+
+    /// Returns whether a consumer can be fed by an outbox that was not found.
+    fn has_unexplained_sender(&self, system: &System) -> bool {
+        let is_explained = |sender: String| self.is_routed_to(&sender) || system.is_remote(&sender);
+        let mut senders = self.queues.values().flat_map(|queue| policy::admitted(&queue.policy));
+        // A route that names a queue needs no entry in its policy.
+        let is_fed = |consumer| self.outboxes.iter().any(|outbox| self.feeds(outbox, consumer));
+        !senders.all(|sender| sender.is_some_and(is_explained)) || !system.consumers().all(is_fed)
     }
 
     fn searched<T: Default>(&mut self, listing: Result<T, Failure>) -> T {
@@ -215,6 +244,11 @@ impl Connections {
     /// Returns the outboxes that keep their published events.
     pub(crate) fn kept(&self) -> impl Iterator<Item = &Outbox> {
         self.outboxes.iter().filter(|outbox| outbox.keep_days > 0)
+    }
+
+    /// Returns the outboxes that feed a selected consumer.
+    pub(crate) fn feeding(&self, system: &System) -> impl Iterator<Item = &Outbox> {
+        self.outboxes.iter().filter(|outbox| system.consumers().any(|consumer| self.feeds(outbox, consumer)))
     }
 
     pub(crate) fn queue(&self, arn: &str) -> Option<&Queue> {
@@ -262,6 +296,14 @@ impl Connections {
             Reach::Refused if self.broken_for(consumer, outbox, event).is_some() => Reach::Unsubscribed,
             reach => reach,
         }
+    }
+
+    /// Returns the filter that keeps a published event from a consumer, if a route leads there.
+    pub(crate) fn refusing_filter(&self, consumer: &Function, outbox: &Outbox, event: &StoredEvent) -> Option<Value> {
+        let mut ways =
+            outbox.destinations(event).iter().flat_map(|to| self.subscriptions.between(to.address(), consumer));
+        let is_refused = || event.published_at.is_some() && self.reach(consumer, outbox, event) == Reach::Refused;
+        ways.next().filter(|_| is_refused()).map(|way| way.filter.clone())
     }
 
     /// Returns the ARNs of the topics, event buses and buckets that the policies of a consumer's queues name.

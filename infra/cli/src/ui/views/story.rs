@@ -29,6 +29,8 @@ pub(crate) fn page(trace: &Trace, is_whole: bool, allow_writes: bool) -> Markup 
             @for warning in &trace.warnings { p { "Warning: " (printable(&warning.to_string())) } }
             @for limit in &trace.limits { p { (limit) } }
             @for one in &trace.left_out { p { "Left out: " (printable(one)) } }
+            @for caution in &trace.before_replay { p { "Before a replay: " (printable(caution)) } }
+            @for one in &trace.conditional { (next_steps(&[format!("Only if {}:", one.condition), one.command.clone()])) }
             (next_steps(&trace.further_checks))
             @if trace.whole_story.is_some() { p { "Other events of its entity can have stopped. Search for the entity to see them." } }
         }))
@@ -74,6 +76,9 @@ fn event(event: &Event, cause: Option<&Event>, axis: &Axis, allow_writes: bool) 
                 (trace_link(&event.target))
             }
             ol { @for one in &event.shown_steps() { (step(event, one, axis, allow_writes)) } }
+            @for (who, filter) in &event.refused_by {
+                p.muted { "The filter of " (printable(who)) " refuses it: " code { (printable(&filter.to_string())) } }
+            }
         }
     }
 }

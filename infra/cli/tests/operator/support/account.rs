@@ -34,6 +34,12 @@ pub(crate) struct Account {
     pub(crate) created: BTreeMap<String, i64>,
     pub(crate) links: Vec<Link>,
     pub(crate) deleted_topics: BTreeSet<String>,
+    pub(crate) deleted_queues: BTreeSet<String>,
+    /// The event types that a function lists as handled. Other functions cannot list theirs.
+    pub(crate) handlers: BTreeMap<String, Vec<&'static str>>,
+    pub(crate) is_paused: bool,
+    /// The messages in the dead-letter queue that all queues then share.
+    pub(crate) dead_letters: Option<usize>,
     pub(crate) tables: BTreeMap<String, Vec<Item>>,
     /// Replaces the answer of a dry run, by the id of the event.
     pub(crate) verdicts: BTreeMap<String, Value>,
@@ -242,6 +248,11 @@ impl Account {
         if answer.is_denied {
             return;
         }
+        if call.input["QueueName"].as_str().is_some_and(|name| self.deleted_queues.contains(name)) {
+            answer.status = Some(StatusCode::BAD_REQUEST);
+            answer.output = json!(r#"{"__type": "AWS.SimpleQueueService.NonExistentQueue"}"#);
+            return;
+        }
         let output = match call.form.strip_prefix("Action=") {
             Some(form) => self.answer_form(&form.replace("%3A", ":"), answer),
             None if call.name.starts_with('/') => self.answer_lambda(call),
@@ -255,7 +266,8 @@ impl Account {
             let (arn, environment) = (format!("{FUNCTION}:{name}"), json!({"Variables": settings}));
             json!({"FunctionName": name, "FunctionArn": arn, "Timeout": 30, "Environment": environment})
         };
-        let mapping = |(name, source): &(String, String)| json!({"UUID": source, "FunctionArn": format!("{FUNCTION}:{name}"), "EventSourceArn": source, "State": "Enabled"});
+        let state = if self.is_paused { "Disabled" } else { "Enabled" };
+        let mapping = |(name, source): &(String, String)| json!({"UUID": source, "FunctionArn": format!("{FUNCTION}:{name}"), "EventSourceArn": source, "State": state});
         let path = Vec::from_iter(call.name.split('?').next()?.trim_matches('/').split('/'));
         Some(match path[..] {
             [_, "functions"] => json!({"Functions": Value::from_iter(self.functions.iter().map(function))}),
@@ -268,6 +280,9 @@ impl Account {
                     json!({"dry_run": Value::from_iter(bodies.iter().map(|body| self.verdict(name, body)))})
                 }
                 None if call.input["find_lost"].is_array() => json!({"Ok": []}),
+                None if self.handlers.contains_key(name) => {
+                    json!({"handlers": self.handlers[name], "ignored": [], "has_decoders": false})
+                }
                 None => json!({"batchItemFailures": []}),
             },
             _ => return None,
@@ -322,6 +337,8 @@ impl Account {
                 json!({"Attributes": {
                     "Policy": policy.to_string(), "CreatedTimestamp": created(name).to_string(),
                     "ApproximateNumberOfMessagesNotVisible": self.in_flight.to_string(),
+                    "ApproximateNumberOfMessages": self.dead_letters.filter(|_| name == "dead").unwrap_or(0).to_string(),
+                    "RedrivePolicy": json!({"deadLetterTargetArn": self.dead_letters.map(|_| queue("dead"))}).to_string(),
                 }})
             }
             "SendMessageBatch" => {

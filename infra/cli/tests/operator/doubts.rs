@@ -1,0 +1,168 @@
+//! Events without an inbox row after a change of the system: a moved handler, a new queue, or another filter.
+
+use serde_json::{Value, json};
+
+use crate::support::account::{Account, Change, DAY, Event, HOUR, Served, now, replays, time, topic};
+
+const BOOK: &str = "ledger-book";
+const REFUND: &str = "ledger-refund";
+const NO_ORDERS: &str = r#"{"type": ["Other"]}"#;
+
+/// Returns two consumers that read a shop. `book` lacks the event `e-1`, which `refund` has applied.
+fn ledger() -> Account {
+    let mut account = Account::default();
+    account.add_outbox("shop");
+    for name in ["book", "refund"] {
+        account.add_consumer("ledger", name);
+        account.subscribe(&format!("ledger-{name}"), &topic("shop"));
+    }
+    account.handlers.insert(REFUND.into(), vec!["OrderPlaced"]);
+    account.publish("shop", &Event::new("e-1", "o-1"));
+    account.apply(REFUND, "e-1", now() - 2 * DAY);
+    account
+}
+
+/// Runs a replay, and returns the ids that it has sent.
+fn sent_by(aws: &Served, command: &Value) -> Vec<String> {
+    aws.repair(&json!({"next": [command]})).into_iter().map(|(_, id)| id).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_events_of_a_moved_handler_are_doubtful() {
+    let moves: [Change; 4] = [
+        |account| account.links[1].filter = Some(NO_ORDERS.into()),
+        |account| drop(account.handlers.insert(REFUND.into(), vec!["Other"])),
+        |account| drop((account.links.pop(), account.admitted.remove(REFUND))),
+        |account| {
+            account.links[1].filter = Some(NO_ORDERS.into());
+            account.tables.remove("ledger-inbox");
+            account.record(REFUND, "e-1", "discard");
+        },
+    ];
+    for change in moves {
+        let mut account = ledger();
+        change(&mut account);
+        let aws = account.serve().await;
+        for command in ["reconcile", "reconcile --stack ledger", "trace e-1 --stack ledger"] {
+            let (status, told) = aws.tell(command);
+            assert!(status == 1 && told.contains("moved from refund") && !told.contains("oncebox replay"), "{told}");
+            let from = told.split_once("--from ").unwrap().1.split_whitespace().next().unwrap();
+            assert_eq!(aws.ask(&format!("reconcile --stack ledger --from {from}")).0, 0);
+        }
+        assert_eq!(sent_by(&aws, &json!("oncebox replay --missing --consumer book")), [""; 0]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_consumers_row_is_no_doubt_while_it_has_the_handler() {
+    let aws = ledger().serve().await;
+    assert_eq!(aws.repair(&aws.ask("reconcile").1), [(BOOK.to_owned(), "e-1".to_owned())]);
+    assert!(!aws.account().requests.iter().any(|request| request.contains("refund#api#e-1")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_sent_if_a_move_cannot_be_ruled_out() {
+    for denied in ["ledger-refund/invocations", "refund#api#e-1"] {
+        let mut account = ledger();
+        account.handlers.insert(REFUND.into(), vec!["Other"]);
+        account.denied.push(denied.into());
+        let aws = account.serve().await;
+        let (status, comparison) = aws.ask("reconcile");
+        assert!(status != 0 && replays(&comparison).is_empty(), "{comparison}");
+        aws.tell("replay --missing --consumer book --yes");
+        assert_eq!(aws.account().sent, []);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_replay_repairs_a_recreated_queue_and_skips_every_other_doubt() {
+    for (selection, losses) in [("--stack ledger", 30), ("", 300)] {
+        let mut account = ledger();
+        account.links[1].filter = Some(NO_ORDERS.into());
+        account.created.extend([(BOOK.into(), now() - DAY), ("ledger-inbox".into(), now() - 4 * DAY)]);
+        let lost = Vec::from_iter((0..losses).map(|number| format!("lost-{number:03}")));
+        for (id, shift) in lost.iter().zip([-HOUR, HOUR].into_iter().cycle()) {
+            account.publish("shop", &Event { written_at: now() - 2 * DAY + shift, ..Event::new(id, id) });
+        }
+        for action in ["discard", "edit"] {
+            account.publish("shop", &Event::new(action, "o-2"));
+            account.record(BOOK, action, action);
+        }
+        account.publish("shop", &Event { occurred_at: now() - 100 * DAY, ..Event::new("forgotten", "o-2") });
+        account.publish("shop", &Event { written_at: now() - 5 * DAY, ..Event::new("before-inbox", "o-2") });
+        let aws = account.serve().await;
+
+        let [trace, comparison] = ["trace lost-000", "reconcile"].map(|command| {
+            let (status, report) = aws.ask(&format!("{command} {selection}"));
+            assert_eq!(
+                (status, replays(&report).len(), report["conditional"].as_array().unwrap().len()),
+                (1, 0, 1),
+                "{report}"
+            );
+            report["conditional"][0]["command"].clone()
+        });
+        assert_eq!(sent_by(&aws, &json!("oncebox replay --missing --consumer book")), [""; 0]);
+        assert_eq!([sent_by(&aws, &trace), sent_by(&aws, &comparison)].concat(), lost);
+        assert_eq!(sent_by(&aws, &json!("oncebox replay --missing --queue-recreated --consumer book")), [""; 0]);
+        assert_eq!(aws.tell("replay --queue-recreated --consumer book --yes").0, 2, "it needs --missing");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_replay_for_a_recreated_queue_stays_within_the_selection() {
+    let mut account = ledger();
+    account.created.insert(BOOK.into(), now() - HOUR);
+    for (id, entity) in [("e-2", "o-1"), ("e-3", "o-3")] {
+        account.publish("shop", &Event { written_at: now() - DAY, ..Event::new(id, entity) });
+    }
+    let aws = account.serve().await;
+    let (_, comparison) = aws.ask(&format!("reconcile --aggregate Order#o-1 --from {}", time(now() - DAY - HOUR)));
+    assert_eq!(sent_by(&aws, &comparison["conditional"][0]["command"]), ["e-2"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscriber_without_its_queue_is_not_called_healthy() {
+    let mut account = ledger();
+    account.deleted_queues.insert(BOOK.into());
+    let aws = account.serve().await;
+    assert_eq!(aws.ask("reconcile --stack ledger").1["differences"][0]["event_id"], "e-1");
+    for command in ["reconcile --stack ledger", "trace e-1 --stack ledger"] {
+        let (status, told) = aws.tell(command);
+        assert!(status == 1 && told.contains("its queue ledger-book does not exist"), "{told}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_read_gives_a_subscriber_no_answer() {
+    for denied in
+        ["TopicArn=arn:aws:sns:us-east-1:1:shop", "GetSubscriptionAttributes", "GetQueueAttributes", "/functions "]
+    {
+        let mut account = ledger();
+        account.add_outbox("ledger");
+        account.denied.push(denied.into());
+        let aws = account.serve().await;
+        for command in ["reconcile --stack ledger", "trace api#e-1 --stack ledger"] {
+            let (status, told) = aws.tell(command);
+            assert_eq!(status, 3, "{denied}: {told}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_events_that_a_filter_refuses_are_counted_and_explained() {
+    let mut account = ledger();
+    account.links.iter_mut().for_each(|link| link.filter = Some(NO_ORDERS.into()));
+    account.tables.remove("ledger-inbox");
+    let aws = account.serve().await;
+    for command in
+        ["reconcile", "reconcile --stack ledger", "replay --consumer book", "replay --missing --consumer book"]
+    {
+        let (status, told) = aws.tell(command);
+        assert!(status == 0 && told.contains("book: 1 event") && !told.contains("written exactly"), "{told}");
+        assert_eq!(aws.ask(command).1["refused"]["book"], 1);
+    }
+    let (_, told) = aws.tell("trace e-1");
+    for name in ["book", "refund"] {
+        assert!(told.contains(&format!(r#"{name} refuses it by its filter  {{"type":["Other"]}}"#)), "{told}");
+    }
+}
