@@ -6,6 +6,7 @@
 mod commands;
 mod deployment;
 mod failure;
+mod layout;
 mod progress;
 mod rules;
 mod shell;
@@ -37,7 +38,7 @@ async fn main() -> ExitCode {
     let status = run(Arguments::parse()).await.unwrap_or_else(|failure| {
         let status = failure.exit_status();
         if status != 0 {
-            eprintln!("error: {}", wording::printable(&failure.to_string()));
+            eprintln!("{}", layout::for_stderr(&format!("error: {failure}")));
         }
         status
     });
@@ -113,5 +114,5 @@ async fn run(arguments: Arguments) -> Result<u8, Failure> {
 }
 
 fn note(text: &str) {
-    eprintln!("note: {}", wording::printable(text));
+    eprintln!("{}", layout::for_stderr(&format!("note: {text}")));
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tokio::task::JoinHandle;
 
+use crate::layout::for_stderr;
 use crate::wording;
 
 /// How often a browser gets the progress, and how long it waits for the first.
@@ -111,7 +112,7 @@ pub(crate) fn note(text: &str) {
     if BROWSER.try_with(|_| ()).is_err() {
         // On a terminal, the line replaces a counter, which is then drawn again below it.
         let erase_line = if ProgressDrawTarget::stderr().is_hidden() { "" } else { "\r\x1b[2K" };
-        eprintln!("{erase_line}note: {}", wording::printable(text));
+        eprintln!("{erase_line}{}", for_stderr(&format!("note: {text}")));
     }
 }
 

@@ -24,6 +24,11 @@ pub(crate) fn resume(consumer: &str, is_restored: bool, scope: &str) -> Vec<Stri
     check.into_iter().chain([command("resume", consumer, scope)]).collect()
 }
 
+/// Returns whether a line of advice is a command to copy.
+pub(crate) fn is_command(line: &str) -> bool {
+    line.starts_with("oncebox ") || line.starts_with("aws ")
+}
+
 /// Quotes a word for the shell, because an event id can contain anything.
 pub(crate) fn quoted(word: &str) -> String {
     let is_plain = |char: char| char.is_ascii_alphanumeric() || "-_./:@%+=".contains(char);

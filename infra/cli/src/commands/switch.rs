@@ -58,7 +58,7 @@ pub(crate) async fn run(
         );
     }
     if enable && function.is_restored() {
-        question += " It has RESTORE_SPAN. If events are still lost, finish oncebox replay --restore first, or new ones overtake them.";
+        question += " It has RESTORE_SPAN. If events are still lost, finish `oncebox replay --restore` first, or new ones overtake them.";
     }
     if !arguments.writing.proceed(operator, &question)? {
         return Ok(Switched { is_enabled: !function.is_paused(), is_dry_run: true, ..switched });

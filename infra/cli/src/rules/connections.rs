@@ -22,7 +22,7 @@ impl Doctor<'_> {
                     broken.problem(),
                     "it misses every event that is published there",
                     format!(
-                        "{}, and find the missed events with oncebox reconcile{}; if it no longer needs them, remove that \
+                        "{}, and find the missed events with `oncebox reconcile{}`; if it no longer needs them, remove that \
                          sender from its queue's policy",
                         broken.remedy(),
                         facts.system.scope

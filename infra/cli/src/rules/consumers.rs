@@ -31,8 +31,9 @@ impl Doctor<'_> {
         }
         if function.queues().any(Mapping::is_disabled) {
             let scope = &self.facts.system.scope;
-            let restore =
-                function.setting("RESTORE_SPAN").map(|_| format!("finish oncebox replay --restore{scope}, and then: "));
+            let restore = function
+                .setting("RESTORE_SPAN")
+                .map(|_| format!("finish `oncebox replay --restore{scope}`, and then: "));
             let fix = format!("{}oncebox resume {}{scope}", restore.unwrap_or_default(), quoted(name));
             self.report(
                 "paused",

@@ -6,21 +6,21 @@ use std::process::Command;
 
 use crate::commands::operator::Operator;
 use crate::failure::Failure;
-use crate::wording::printable;
+use crate::layout::for_stderr;
 
 /// The person at the terminal.
 pub(crate) struct Prompt;
 
 impl Operator for Prompt {
     fn tell(&self, text: &str) {
-        eprintln!("{}", printable(text));
+        eprintln!("{}", for_stderr(text));
     }
 
     fn confirm(&self, question: &str) -> Result<(), Failure> {
         if !io::stdin().is_terminal() {
             return Err(Failure::Usage(format!("{question} Add --yes, because there is no terminal to ask")));
         }
-        eprint!("{} [y/N] ", printable(question));
+        eprint!("{}", for_stderr(&format!("{question} [y/N] ")));
         let mut answer = String::new();
         io::stdin().read_line(&mut answer)?;
         if answer.trim().eq_ignore_ascii_case("y") || answer.trim().eq_ignore_ascii_case("yes") {

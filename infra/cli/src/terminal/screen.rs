@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use comfy_table::{ContentArrangement, Table, presets};
+use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width, presets};
 use serde::Serialize;
 
 use crate::commands::repair::Conditional;
 use crate::commands::report::Report;
 use crate::deployment::gaps::{Gaps, Weight};
 use crate::failure::{Failure, INTERRUPTED, NO_ANSWER};
+use crate::layout::{Layout, length, pieces};
 use crate::wording::{count, is_unprintable, printable};
 
 /// A report that can be printed for people.
@@ -24,6 +25,12 @@ pub(crate) struct Screen(Vec<Block>);
 #[derive(Debug)]
 enum Block {
     Line(String),
+    /// A text in a tree, with what precedes its first line and its further lines.
+    Branch {
+        first: String,
+        further: String,
+        text: String,
+    },
     /// Says that all is well, which is left out if something could not be read.
     AllClear(String),
     /// The body of a message. Only this text can have several lines.
@@ -39,6 +46,10 @@ enum Block {
 impl Screen {
     pub(crate) fn line(&mut self, line: impl AsRef<str>) {
         self.0.push(Block::Line(printable(line.as_ref())));
+    }
+
+    pub(crate) fn branch(&mut self, first: &str, further: &str, text: &str) {
+        self.0.push(Block::Branch { first: first.to_owned(), further: further.to_owned(), text: printable(text) });
     }
 
     pub(crate) fn body(&mut self, body: &str) {
@@ -106,30 +117,43 @@ impl Screen {
         }
     }
 
-    /// Writes the screen to a terminal, whose width the tables fit.
-    fn write(&self, out: &mut impl Write) -> io::Result<()> {
+    fn write(&self, out: &mut impl Write, layout: Layout) -> io::Result<()> {
         for (index, block) in self.0.iter().enumerate() {
-            if index > 0 && !matches!(block, Block::Line(_) | Block::AllClear(_)) {
+            if index > 0 && !matches!(block, Block::Line(_) | Block::Branch { .. } | Block::AllClear(_)) {
                 writeln!(out)?;
             }
             match block {
-                Block::Line(text) | Block::AllClear(text) | Block::Body(text) => writeln!(out, "{text}")?,
+                Block::Line(text) | Block::AllClear(text) => writeln!(out, "{}", layout.paragraph(text))?,
+                Block::Branch { first, further, text } => writeln!(out, "{}", layout.wrap(first, further, text))?,
+                Block::Body(text) => writeln!(out, "{text}")?,
                 Block::Table { header, rows } => {
-                    let mut table = Table::new();
-                    table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Dynamic);
-                    table.set_header(header).add_rows(rows);
-                    for line in table.lines() {
+                    for line in table(header, rows, layout).lines() {
                         writeln!(out, "{}", line.trim_end())?;
                     }
                 }
                 Block::List(title, lines) => {
-                    writeln!(out, "{title}:")?;
-                    lines.iter().try_for_each(|line| writeln!(out, "  {line}"))?;
+                    writeln!(out, "{}", layout.wrap("", "", &format!("{title}:")))?;
+                    lines.iter().try_for_each(|line| writeln!(out, "{}", layout.paragraph(&format!("  {line}"))))?;
                 }
             }
         }
         Ok(())
     }
+}
+
+/// Fits a table to the terminal, as far as that breaks no id, name or command.
+fn table(header: &[&str], rows: &[Vec<String>], layout: Layout) -> Table {
+    let mut table = Table::new();
+    table.load_preset(presets::NOTHING).set_header(header).add_rows(rows);
+    let Some(width) = layout.width else { return table };
+    table.set_width(width).set_content_arrangement(ContentArrangement::Dynamic);
+    for (index, (column, title)) in table.column_iter_mut().zip(header).enumerate() {
+        let cells = rows.iter().filter_map(|row| row.get(index)).map(String::as_str).chain([*title]);
+        let longest = cells.flat_map(pieces).map(|piece| length(piece.trim_end())).max().unwrap_or_default();
+        let least = u16::try_from(longest).unwrap_or(width).saturating_add(column.padding_width());
+        column.set_constraint(ColumnConstraint::LowerBoundary(Width::Fixed(least)));
+    }
+    table
 }
 
 /// Where reports are printed.
@@ -157,7 +181,7 @@ impl Printer<'_> {
             let mut screen = Screen::default();
             report.print(&mut screen);
             screen.unread(self.gaps.all());
-            screen.write(&mut out)?;
+            screen.write(&mut out, Layout::of_stdout())?;
         }
         out.flush()?;
         let decisive = if report.needs_attention() { Weight::Failure } else { Weight::Doubt };
@@ -183,7 +207,7 @@ fn escaped(json: &str) -> String {
 pub(crate) fn explain(report: &impl Print) -> Result<(), Failure> {
     let mut screen = Screen::default();
     report.print(&mut screen);
-    Ok(screen.write(&mut io::stderr())?)
+    Ok(screen.write(&mut io::stderr(), Layout::of_stderr())?)
 }
 
 /// What a command prints that was only tried.
@@ -199,7 +223,7 @@ mod tests {
     fn a_table_cannot_control_the_terminal() {
         let (mut screen, mut out) = (Screen::default(), Vec::new());
         screen.table(["ID"], [["\u{1b}[2Jx".to_owned()]]);
-        screen.write(&mut out).unwrap();
+        screen.write(&mut out, Layout { width: None }).unwrap();
         assert!(String::from_utf8(out).unwrap().contains("\u{fffd}[2Jx"));
     }
 
@@ -210,7 +234,7 @@ mod tests {
         screen.line(forged);
         screen.table(["SOURCE"], [[forged.to_owned()]]);
         screen.next([forged.to_owned()]);
-        screen.write(&mut out).unwrap();
+        screen.write(&mut out, Layout { width: None }).unwrap();
         let out = String::from_utf8(out).unwrap();
         assert_eq!(out.lines().filter(|line| line.trim_start().starts_with("rm")).count(), 0, "{out}");
         assert_eq!(out.lines().filter(|line| line.starts_with("Next:")).count(), 1, "{out}");

@@ -38,6 +38,8 @@ impl Print for Trace {
 struct Node {
     at: Option<i64>,
     text: String,
+    /// Why the chain has stopped here.
+    cause: Option<String>,
     children: Vec<Node>,
 }
 
@@ -46,25 +48,32 @@ fn event(parent: &Event) -> Node {
     let mut caused: Vec<&Event> = parent.caused.iter().collect();
     let mut children = Vec::new();
     for step @ Step { at, who, what, detail, .. } in &parent.shown_steps() {
-        let stop = if step.is_stop() { "  ◀ STOPPED HERE" } else { "" };
+        let (end, cause) =
+            if step.is_stop() { ("◀ STOPPED HERE", Some(detail.clone())) } else { (detail.as_str(), None) };
         let emitted = caused.extract_if(.., |one| *what == What::Applied && one.emitted_by.as_ref() == Some(who));
-        let text = format!("{who} {}{stop}  {detail}", what.name());
-        children.push(Node { at: *at, text, children: emitted.map(event).collect() });
+        let text = format!("{who} {}  {end}", what.name());
+        children.push(Node { at: *at, text, cause, children: emitted.map(event).collect() });
     }
     for (who, filter) in &parent.refused_by {
         children.push(Node {
             at: None,
             text: format!("{who} refuses it by its filter  {filter}"),
+            cause: None,
             children: Vec::new(),
         });
     }
     children.extend(caused.into_iter().map(event));
-    Node { at: None, text: format!("{event_type}  {event_id}  {aggregate}"), children }
+    Node { at: None, text: format!("{event_type}  {event_id}  {aggregate}"), cause: None, children }
 }
 
 impl Node {
     fn print(&self, branch: &str, indent: &str, screen: &mut Screen) {
-        screen.line(format!("{:23}  {branch}{}", self.at.map(wording::time).unwrap_or_default(), self.text.trim()));
+        let first = format!("{:23}  {branch}", self.at.map(wording::time).unwrap_or_default());
+        let further = format!("{:23}  {indent}{} ", "", if self.children.is_empty() { ' ' } else { '│' });
+        screen.branch(&first, &further, self.text.trim());
+        if let Some(cause) = &self.cause {
+            screen.branch(&further, &further, cause);
+        }
         for (index, child) in self.children.iter().enumerate() {
             let (branch, below) = if index + 1 == self.children.len() { ("└─", "  ") } else { ("├─", "│ ") };
             child.print(&format!("{indent}{branch} "), &format!("{indent}{below} "), screen);

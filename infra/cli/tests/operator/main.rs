@@ -15,6 +15,7 @@ mod existing_system;
 mod fifo;
 mod growth;
 mod invocations;
+mod layout;
 mod page;
 mod quarantine;
 mod reconcile;

@@ -4,6 +4,7 @@ use maud::{Markup, Render, html};
 
 use crate::failure::Failure;
 use crate::progress::Progress;
+use crate::shell::is_command;
 use crate::wording::{self, printable};
 
 /// The colour of a state, as a class. Its text says the same.
@@ -71,7 +72,7 @@ pub(crate) fn unread(gaps: &[String]) -> Markup {
 pub(super) fn next_steps(lines: &[String]) -> Markup {
     html! {
         @for line in lines.iter().map(|line| printable(line)) {
-            @if line.starts_with("oncebox ") || line.starts_with("aws ") {
+            @if is_command(&line) {
                 div.command { code { (line) } button type="button" data-copy { "Copy" } }
             } @else {
                 p.advice { (line) }
