@@ -267,6 +267,17 @@ class Subscriber(Running):
         (self.folder / "template.yaml").write_text(self.template)
         self.assertNotIn("stands in", self.printed("Reloaded the template"))
 
+    def test_the_service_starts_without_a_finding_and_with_its_address(self):
+        self.assertNotRegex(self.greeting, r"template.yaml:\d+")
+        self.assertEqual(len(re.findall(r"ANY http\S+  # show-balance", self.greeting)), self.template.count("AWS::Lambda::Url"))
+
+    def test_a_wrong_key_for_the_imported_topic_is_named_on_save(self):
+        wrong = self.template.replace("EventTypes: OrderPlaced", """FilterPolicy: '{"type": ["OrderPlaced"]}'""")
+        (self.folder / "template.yaml").write_text(wrong.replace("CONSUMER_NAME:", "HANDLER: OrderPlaced\n          CONSUMER_NAME:"))
+        self.printed(r'(?s)(?=.*Reloaded the template).*template.yaml:\d+: warning: book-order filters by .* use the key "event_type"')
+        (self.folder / "template.yaml").write_text(self.template)
+        self.printed("Reloaded the template")
+
     def test_z_an_alias_runs_the_new_code(self):
         """It runs last, because it replaces the consumer. The emulator gives an alias only to a new mapping."""
         aliased = self.template.replace("      Timeout:", "      AutoPublishAlias: live\n      Timeout:")
