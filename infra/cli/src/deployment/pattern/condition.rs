@@ -48,21 +48,24 @@ impl<'a> Condition<'a> {
 
     /// Returns whether a value that the message has meets the condition.
     pub(super) fn holds(&self, value: &Value, dialect: Dialect) -> Option<bool> {
+        let is_empty_for_sns = dialect == Dialect::Sns && (value.is_null() || value == "");
         match (self, value) {
             (Self::Equals(Value::Number(expected)), Value::Number(number)) => equals(expected, number, dialect),
             (Self::Equals(expected), _) => Some(*expected == value),
-            (Self::Text(test), _) => Some(value.as_str().is_some_and(|text| test.holds(text))),
+            (Self::Text(test), _) => value.as_str().map_or(Some(false), |text| test.holds(text)),
             (Self::Numeric(bounds), Value::Number(number)) => {
                 let number = number.as_f64()?;
                 all(bounds.iter().map(|(allowed, bound)| Some(allowed.contains(&compare(number, *bound, dialect)?))))
             }
+            // SNS documents that such a value does not meet `true`, but not whether it meets `false`.
+            (Self::Exists(false), _) if is_empty_for_sns => None,
             (Self::Numeric(_), _) | (Self::Exists(false), _) => Some(false),
             // EventBridge takes null for a value like any other. SNS does not say.
             (Self::AnythingBut(_), Value::Null) if dialect == Dialect::Sns => None,
             (Self::AnythingBut(excluded), _) => {
                 any(excluded.iter().map(|one| one.holds(value, dialect))).map(|is_excluded| !is_excluded)
             }
-            (Self::Exists(true), _) => Some(dialect == Dialect::EventBridge || !(value.is_null() || value == "")),
+            (Self::Exists(true), _) => Some(!is_empty_for_sns),
         }
     }
 }
@@ -91,13 +94,13 @@ impl<'a> Text<'a> {
         }
     }
 
-    fn holds(&self, text: &str) -> bool {
-        match self {
+    fn holds(&self, text: &str) -> Option<bool> {
+        Some(match self {
             Self::Prefix(start) => text.starts_with(start),
             Self::Suffix(end) => text.ends_with(end),
-            Self::EqualsIgnoringCase(other) => text.to_lowercase() == other.to_lowercase(),
-            Self::PrefixIgnoringCase(start) => text.to_lowercase().starts_with(&start.to_lowercase()),
-            Self::SuffixIgnoringCase(end) => text.to_lowercase().ends_with(&end.to_lowercase()),
+            Self::EqualsIgnoringCase(other) => ignoring_case(text, other, str::eq)?,
+            Self::PrefixIgnoringCase(start) => ignoring_case(text, start, |text, start| text.starts_with(start))?,
+            Self::SuffixIgnoringCase(end) => ignoring_case(text, end, |text, end| text.ends_with(end))?,
             Self::Wildcard(parts) => match parts.as_slice() {
                 [first, inner @ .., last] => {
                     let middle = text.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
@@ -110,8 +113,21 @@ impl<'a> Text<'a> {
                 let ((network, width), (address, address_width)) = (bits(*network), bits(address));
                 width == address_width && (network ^ address).checked_shr(width - length).unwrap_or(0) == 0
             }),
-        }
+        })
     }
+}
+
+/// Compares two texts, or returns `None` if the case of a letter outside ASCII decides. AWS does not document such letters.
+fn ignoring_case(text: &str, operand: &str, test: fn(&str, &str) -> bool) -> Option<bool> {
+    /// The lower case of the Turkish İ is an i with this mark.
+    const DOT_ABOVE: char = '\u{307}';
+
+    if test(&text.to_ascii_lowercase(), &operand.to_ascii_lowercase()) {
+        return Some(true);
+    }
+    // Converting both ways joins all spellings that a service could take for equal, such as ß and SS.
+    let fold = |text: &str| text.to_lowercase().to_uppercase().replace(DOT_ABOVE, "");
+    if test(&fold(text), &fold(operand)) { None } else { Some(false) }
 }
 
 /// Returns the operator and the operand of an object with one field.

@@ -31,7 +31,7 @@ fn each_operator_accepts_some_values_and_refuses_others() {
         [{"suffix": ".png"}, ["a.png"], ["a.PNG", "a.png2", 5]],
         [{"prefix": {"equals-ignore-case": "Ab"}}, ["aBc"], ["cab", 5]],
         [{"suffix": {"equals-ignore-case": "Ab"}}, ["caB"], ["abc", 5]],
-        [{"equals-ignore-case": "Köln"}, ["KÖLN"], ["Kölner", 5]],
+        [{"equals-ignore-case": "Köln"}, ["KöLN"], ["Kölner", "KÜLN", 5]],
         [{"wildcard": "a*b*a"}, ["aba", "a-b-b-a"], ["a", "aa", "abab", 5]],
         [{"wildcard": "*.png"}, [".png", "a\nb.png"], ["apng", "a.png\n"]],
         [{"wildcard": "a\\*\\\\"}, ["a*\\"], ["ab\\"]],
@@ -51,7 +51,7 @@ fn each_operator_accepts_some_values_and_refuses_others() {
         [{"anything-but": {"equals-ignore-case": ["a", "b"]}}, ["c"], ["B"]],
         [{"anything-but": {"wildcard": "*/lib/*"}}, ["/bin/a"], ["/lib/", "/usr/lib/a"]],
         [{"exists": true}, ["a", 0, false, ["a"]], [[], {"y": 1}]],
-        [{"exists": false}, [[], {"y": 1}], ["a", null, ["a"]]],
+        [{"exists": false}, [[], {"y": 1}], ["a", ["a"]]],
     ]);
     for case in cases.as_array().unwrap() {
         for (values, expected) in [(&case[1], YES), (&case[2], NO)] {
@@ -85,6 +85,8 @@ fn the_services_differ_in_empty_values_and_in_numbers() {
     for (condition, value, expected) in [
         (json!({"exists": true}), json!(null), [NO, YES]),
         (json!({"exists": true}), json!(""), [NO, YES]),
+        (json!({"exists": false}), json!(null), [UNKNOWN, NO]),
+        (json!({"exists": false}), json!(""), [UNKNOWN, NO]),
         (json!({"anything-but": "a"}), json!(null), [UNKNOWN, YES]),
         (json!(300), json!(300.0), [YES, UNKNOWN]),
         (json!({"anything-but": 300}), json!(300.0), [NO, UNKNOWN]),
@@ -93,6 +95,18 @@ fn the_services_differ_in_empty_values_and_in_numbers() {
         (json!({"numeric": [">", 0]}), json!(0.000_001), [UNKNOWN, YES]),
     ] {
         assert_eq!(answers_for(&condition, &value), expected, "{condition} for {value}");
+    }
+}
+
+#[test]
+fn the_case_of_a_letter_outside_ascii_decides_nothing() {
+    for (operand, value) in [("Köln", "KÖLN"), ("Straße", "STRASSE"), ("οδοσ", "ΟΔΟΣ"), ("izmir", "İZMİR")]
+    {
+        let equals = json!({"equals-ignore-case": operand});
+        for condition in [json!({"prefix": equals}), json!({"suffix": equals}), json!({"anything-but": equals}), equals]
+        {
+            assert_eq!(answers_for(&condition, &json!(value)), [UNKNOWN; 2], "{condition} for {value}");
+        }
     }
 }
 
