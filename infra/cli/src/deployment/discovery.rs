@@ -85,11 +85,24 @@ async fn configurations(aws: &Aws, scope: &Scope) -> Result<Vec<FunctionConfigur
     if !scope.names_functions() {
         return unselected::list(aws).await;
     }
-    let mut names = scope.function.clone();
+    let mut names = Vec::from_iter(scope.function.iter().map(|name| (name.clone(), None)));
     for stack in &scope.stack {
-        names.extend(functions_of(aws, stack).await?);
+        names.extend(functions_of(aws, stack).await?.into_iter().map(|name| (name, Some(stack))));
     }
-    stream::iter(&names).map(|name| configuration(aws, name, None)).buffered(CONCURRENT_REQUESTS).try_collect().await
+
+    let found = stream::iter(names).map(async |(name, stack)| {
+        let found = configuration(aws, &name, None).await?;
+        if found.is_none() {
+            let stack = stack.ok_or_else(|| not_found(aws, "function", &name))?;
+            aws.gaps.add(format!(
+                "the function {name} of the stack {stack} has been deleted, so its queue and its settings were not read; \
+                 create the function again, or remove it from the stack"
+            ));
+        }
+        Ok::<_, Failure>(found)
+    });
+    let found: Vec<Option<FunctionConfiguration>> = found.buffered(CONCURRENT_REQUESTS).try_collect().await?;
+    Ok(found.into_iter().flatten().collect())
 }
 
 /// Returns the functions of a stack and of the stacks in it.
@@ -114,13 +127,18 @@ async fn functions_of(aws: &Aws, stack: &str) -> Result<Vec<String>, Failure> {
     Ok(functions)
 }
 
-async fn configuration(aws: &Aws, name: &str, qualifier: Option<&str>) -> Result<FunctionConfiguration, Failure> {
+/// Returns `None` if the function does not exist. A missing alias or version is an error.
+async fn configuration(
+    aws: &Aws,
+    name: &str,
+    qualifier: Option<&str>,
+) -> Result<Option<FunctionConfiguration>, Failure> {
     let request = aws.lambda.get_function().function_name(name).set_qualifier(qualifier.map(str::to_owned));
-    let found = request.send().await.map_err(|error| match error.code() {
-        Some("ResourceNotFoundException") if qualifier.is_none() => not_found(aws, "function", name),
-        _ => Failure::of(format!("read the function {name}"))(error),
-    })?;
-    found.configuration.ok_or_else(|| Failure::Failed(format!("Lambda returned no configuration of {name}")))
+    let found = match request.send().await {
+        Err(error) if error.code() == Some("ResourceNotFoundException") && qualifier.is_none() => return Ok(None),
+        found => found.map_err(Failure::of(format!("read the function {name}")))?,
+    };
+    found.configuration.map(Some).ok_or_else(|| Failure::Failed(format!("Lambda returned no configuration of {name}")))
 }
 
 fn not_found(aws: &Aws, kind: &str, name: &str) -> Failure {
@@ -142,7 +160,7 @@ async fn function(
     if let Some(qualifier) = own.iter().find_map(|mapping| target(mapping).1) {
         // A version keeps the settings with which it was published.
         let version = aws.gaps.note_detail(configuration(aws, &function.name, Some(qualifier)).await);
-        function = version.and_then(|version| decrypted(aws, &version)).unwrap_or(function);
+        function = version.flatten().and_then(|version| decrypted(aws, &version)).unwrap_or(function);
         function.qualifier = Some(qualifier.to_owned());
     }
     if own.is_empty() && function.setting("CONSUMER_NAME").is_some() {

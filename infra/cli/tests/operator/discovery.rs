@@ -2,7 +2,7 @@
 
 use axum::Router;
 use axum::http::StatusCode;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::support::aws::serve;
 use crate::support::fake::{FUNCTION, FakeAws, page_of};
@@ -76,14 +76,7 @@ async fn a_stack_includes_the_functions_of_the_stacks_in_it() {
             Some("inner") => [("Lambda::Function", "c2"), ("Lambda::Function", "relay")],
             _ => return,
         };
-        let member = |(kind, id)| {
-            format!(
-                "<member><ResourceType>AWS::{kind}</ResourceType><PhysicalResourceId>{id}</PhysicalResourceId></member>"
-            )
-        };
-        let tags = ["StackResourceSummaries", "ListStackResourcesResult", "ListStackResourcesResponse"];
-        answer.output =
-            tags.iter().fold(resources.map(member).concat(), |xml, tag| format!("<{tag}>{xml}</{tag}>")).into();
+        answer.output = stack_resources(resources);
     })
     .await;
     let (_, status) = aws.json(&["status", "--stack", "shop"]);
@@ -151,4 +144,33 @@ async fn a_missing_stack_or_function_is_named_with_its_region() {
         assert!(String::from_utf8_lossy(&output.stderr).contains(&expected), "{output:?}");
         assert_eq!(output.status.code(), Some(3));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_function_of_a_stack_is_named_and_the_others_are_read() {
+    let aws = FakeAws::start(2, |call, answer| {
+        if call.form.starts_with("Action=ListStackResources") {
+            answer.output = stack_resources([("Lambda::Function", "c0"), ("Lambda::Function", "c1")]);
+        } else if call.name.ends_with("functions/c0") {
+            answer.status = Some(StatusCode::NOT_FOUND);
+            answer.output = json!(r#"{"__type": "ResourceNotFoundException"}"#);
+        }
+    })
+    .await;
+    for command in [&["status"][..], &["quarantine", "list"]] {
+        let (status, answer) = aws.json(&[command, &["--stack", "shop"]].concat());
+        assert!(status == 3 && answer["unread"].to_string().contains("function c0 of the stack shop"), "{answer}");
+    }
+    assert_eq!(aws.json(&["status", "--stack", "shop"]).1["consumers"][0]["name"], "c1");
+}
+
+/// Returns the answer of CloudFormation for resources with these types and ids.
+fn stack_resources(resources: [(&str, &str); 2]) -> Value {
+    let member = |(kind, id)| {
+        format!(
+            "<member><ResourceType>AWS::{kind}</ResourceType><PhysicalResourceId>{id}</PhysicalResourceId></member>"
+        )
+    };
+    let tags = ["StackResourceSummaries", "ListStackResourcesResult", "ListStackResourcesResponse"];
+    tags.iter().fold(resources.map(member).concat(), |xml, tag| format!("<{tag}>{xml}</{tag}>")).into()
 }
