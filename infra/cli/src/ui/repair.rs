@@ -3,12 +3,13 @@
 use super::request::{Action, NewBody, Picked, PickedVerb, Repair, Resolution};
 use super::views::message::fingerprint;
 use crate::commands::operator::{Operator, Writing};
-use crate::commands::quarantine::act::{self, Targets, Verb};
+use crate::commands::quarantine::act::{self, Verb};
 use crate::commands::quarantine::done::Done;
 use crate::commands::quarantine::edit::{self, Edit};
 use crate::commands::quarantine::filter::Text;
 use crate::commands::quarantine::resolve::{self, Resolve};
 use crate::commands::quarantine::selection;
+use crate::commands::quarantine::targets::Targets;
 use crate::deployment::aws::Aws;
 use crate::deployment::cases::Case;
 use crate::deployment::system::System;

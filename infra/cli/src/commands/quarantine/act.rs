@@ -1,12 +1,8 @@
 //! Redrives or discards a selection of messages.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use clap::Args;
-use clap::builder::NonEmptyStringValueParser;
-use futures::FutureExt;
-use futures::stream::{FuturesUnordered, StreamExt};
 use oncebox::operations::{Advice, Entry, Quarantine, QuarantineError, Summary};
 use oncebox::quarantine::Reason;
 use oncebox::telemetry::redacted_message;
@@ -14,44 +10,18 @@ use oncebox::time::Deadline;
 use serde::Deserialize;
 
 use super::done::{Done, Outcome};
-use super::filter::{Text, narrow};
 use super::message::{CHANGED, TIMEOUT, pending_call, redrive, replay_for};
-use super::order::{fifo_in_order, group_of, is_standard};
+use super::order::group_of;
 use super::origin::{check_origin, owners, reroute};
-use super::pace::Pace;
-use super::saved_list;
-use crate::commands::operator::{Operator, Writing};
+use super::pace::run_each;
+use super::targets::{Selected, Targets, describe, nothing_selected};
+use crate::commands::operator::Operator;
 use crate::deployment::audit;
 use crate::deployment::aws::Aws;
-use crate::deployment::cases::{self, Case};
+use crate::deployment::cases::Case;
 use crate::deployment::system::System;
 use crate::failure::Failure;
-use crate::progress::{self, Interruption};
 use crate::wording::count;
-
-/// Messages that are sent at the same time.
-const CONCURRENT_ACTIONS: usize = 8;
-
-/// Messages to act on.
-#[derive(Debug, Clone, Args)]
-pub(crate) struct Targets {
-    /// The ids of events or messages, or a list that `quarantine list` has saved
-    #[arg(required = true, value_name = "EVENT_OR_LIST", value_parser = NonEmptyStringValueParser::new())]
-    pub(crate) targets: Vec<String>,
-    /// Only messages of this consumer
-    #[arg(long, value_name = "NAME")]
-    pub(crate) consumer: Option<String>,
-    #[command(flatten)]
-    pub(crate) text: Text,
-    #[command(flatten)]
-    pub(crate) writing: Writing,
-    /// Messages per second
-    #[arg(long, default_value_t = 50, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) rate: u32,
-    /// An option of `redrive`.
-    #[arg(skip)]
-    pub(crate) ignores_age: bool,
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -71,33 +41,15 @@ pub(crate) async fn act(
     targets: &Targets,
 ) -> Result<Done, Failure> {
     let action = verb.name();
-    let mut selected = Selected::find(aws, system, targets).await?;
-    if targets.text.error.is_some() || targets.text.contains.is_some() {
-        let list = narrow(aws, &targets.text, selected.cases()?).await?;
-        selected = Selected { lists: vec![list], missing: selected.missing, ..Selected::default() };
-    }
-    let mut groups: BTreeMap<(String, String), usize> = BTreeMap::new();
-    for case in selected.cases()? {
-        let case = case?;
-        *groups.entry((case.owner, case.reason)).or_default() += 1;
-    }
+    let selected = Selected::find(aws, system, targets).await?;
+    let groups = selected.groups()?;
     let selected_cases = groups.values().sum();
     let mut done = Done { action, selected: selected_cases, is_dry_run: targets.writing.dry_run, ..Done::default() };
     if selected_cases == 0 {
-        return Err(Failure::Usage(format!(
-            "none of these messages is in quarantine, and no such list is on this machine; see: oncebox quarantine list{}",
-            system.scope
-        )));
+        return Err(nothing_selected(system));
     }
-    let place = targets.consumer.as_ref().map(|owner| format!(" of {owner}")).unwrap_or_default();
-    for target in &selected.missing {
-        operator.tell(&format!(
-            "{target}: no message in quarantine{place} has this id, and no list on this machine this name"
-        ));
-    }
-    let parts: Vec<String> =
-        groups.iter().map(|((owner, reason), messages)| format!("{messages} of {owner} ({reason})")).collect();
-    operator.tell(&format!("{action} {}: {}", count(selected_cases, "message"), parts.join(", ")));
+    selected.missing.iter().for_each(|target| operator.tell(&selected.not_found(target)));
+    operator.tell(&describe(&groups));
     if verb != Verb::Discard && groups.keys().any(|(_, reason)| reason == Reason::Unknown.as_str()) {
         operator.tell(&format!(
             "a message is not sent while the outcome of its call is unknown; ask the provider, then add --executed or \
@@ -114,93 +66,10 @@ pub(crate) async fn act(
         return Ok(done);
     }
     let user = aws.user().await?;
-    let cases = selected.in_order(aws, verb).await?;
-    let progress = progress::working(selected_cases);
-    let mut pace = Pace::new(targets.rate);
+    let cases = selected.in_order(aws, verb != Verb::Discard).await?;
     let (order, stopped) = (Order { verb, user: &user, ignores_age: targets.ignores_age }, Stopped::default());
-    let (mut running, mut busy) = (FuturesUnordered::new(), BTreeSet::<String>::new());
-    let interruption = Interruption::watch();
-    for case in cases {
-        let case = case?;
-        // Messages of a FIFO queue are sent in order.
-        let limit = if case.is_fifo { 1 } else { CONCURRENT_ACTIONS };
-        loop {
-            // Copies of an event take turns, so that the last one knows that it is the last.
-            let is_free = running.len() < limit && !busy.contains(&case.pk);
-            tokio::select! {
-                () = pace.turn(), if is_free => break,
-                Some((pk, outcome)) = running.next() => {
-                    busy.remove::<String>(&pk);
-                    pace.note(&outcome);
-                    progress.inc(1);
-                    done.add(outcome);
-                }
-            }
-        }
-        if interruption.is_requested() {
-            done.is_interrupted = true;
-            break;
-        }
-        let pk = case.pk.clone();
-        busy.insert(pk.clone());
-        running.push(carry_out(aws, system, order, case, &stopped).map(|outcome| (pk, outcome)));
-    }
-    while let Some((_, outcome)) = running.next().await {
-        progress.inc(1);
-        done.add(outcome);
-    }
-    progress.finish_and_clear();
+    run_each(cases, targets.rate, &mut done, |case| carry_out(aws, system, order, case, &stopped)).await?;
     Ok(done)
-}
-
-/// The messages that an action is about. They are the same before and after the question, whatever arrives in between.
-#[derive(Default)]
-struct Selected {
-    found: Vec<Case>,
-    /// Saved lists, which are read each time, because this needs less memory than keeping them.
-    lists: Vec<String>,
-    consumer: Option<String>,
-    /// Ids and lists without a message.
-    missing: Vec<String>,
-}
-
-impl Selected {
-    /// Finds the messages with the given ids.
-    async fn find(aws: &Aws, system: &System, targets: &Targets) -> Result<Self, Failure> {
-        let mut selected = Self { consumer: targets.consumer.clone(), ..Self::default() };
-        let (lists, ids): (Vec<&str>, Vec<&str>) =
-            targets.targets.iter().map(String::as_str).partition(|target| saved_list::is_list(target));
-        selected.lists = lists.into_iter().map(str::to_owned).collect();
-        let found = cases::find_each(aws, system, &ids, targets.consumer.as_deref()).await?;
-        for (id, messages) in ids.into_iter().zip(found) {
-            if messages.is_empty() {
-                selected.missing.push(id.to_owned());
-            }
-            selected.found.extend(messages.iter().map(|(table, summary)| Case::new(system, table, summary)));
-        }
-        Ok(selected)
-    }
-
-    fn cases(&self) -> Result<impl Iterator<Item = Result<Case, Failure>>, Failure> {
-        Ok(self.found.iter().cloned().map(Ok).chain(self.listed()?))
-    }
-
-    /// Returns the messages that were named by their ids in the user's order, and the FIFO messages of lists last.
-    async fn in_order(&self, aws: &Aws, verb: Verb) -> Result<impl Iterator<Item = Result<Case, Failure>>, Failure> {
-        let sends = verb != Verb::Discard;
-        let fifo = if sends { fifo_in_order(aws, self.listed()?).await? } else { Vec::new() };
-        let others = self.listed()?.filter(move |case| !sends || is_standard(case));
-        Ok(self.found.iter().cloned().map(Ok).chain(others).chain(fifo.into_iter().map(Ok)))
-    }
-
-    fn listed(&self) -> Result<impl Iterator<Item = Result<Case, Failure>>, Failure> {
-        let lists: Vec<_> = self.lists.iter().map(|list| saved_list::read_list(list)).collect::<Result<_, _>>()?;
-        let is_selected = |case: &Result<Case, Failure>| match (case, &self.consumer) {
-            (Ok(case), Some(consumer)) => case.owner == *consumer,
-            _ => true,
-        };
-        Ok(lists.into_iter().flatten().filter(is_selected))
-    }
 }
 
 /// Message groups of which a message stays in quarantine, so that later ones must not be sent before it. `None` stands for

@@ -13,3 +13,4 @@ pub(crate) mod resolve;
 mod saved_list;
 pub(crate) mod selection;
 pub(crate) mod show;
+pub(crate) mod targets;

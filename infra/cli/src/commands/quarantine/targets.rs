@@ -1,0 +1,126 @@
+//! The messages that a redrive or a discard names.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+
+use super::filter::{Text, narrow};
+use super::order::{fifo_in_order, is_standard};
+use super::saved_list;
+use crate::commands::operator::Writing;
+use crate::deployment::aws::Aws;
+use crate::deployment::cases::{self, Case};
+use crate::deployment::system::System;
+use crate::failure::Failure;
+use crate::wording::count;
+
+/// The number of messages for each owner and reason.
+type Groups = BTreeMap<(String, String), usize>;
+
+/// Messages to act on.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Targets {
+    /// The ids of events or messages, or a list that `quarantine list` has saved
+    #[arg(required = true, value_name = "EVENT_OR_LIST", value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) targets: Vec<String>,
+    /// Only messages of this consumer
+    #[arg(long, value_name = "NAME")]
+    pub(crate) consumer: Option<String>,
+    #[command(flatten)]
+    pub(crate) text: Text,
+    #[command(flatten)]
+    pub(crate) writing: Writing,
+    /// Messages per second
+    #[arg(long, default_value_t = 50, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) rate: u32,
+    /// An option of `redrive`.
+    #[arg(skip)]
+    pub(crate) ignores_age: bool,
+}
+
+/// The messages that an action is about. They are the same before and after the question, whatever arrives in between.
+#[derive(Default)]
+pub(super) struct Selected {
+    found: Vec<Case>,
+    /// Saved lists, which are read each time, because this needs less memory than keeping them.
+    lists: Vec<String>,
+    consumer: Option<String>,
+    /// Ids and lists without a message.
+    pub(super) missing: Vec<String>,
+}
+
+impl Selected {
+    /// Finds the messages with the given ids and texts.
+    pub(super) async fn find(aws: &Aws, system: &System, targets: &Targets) -> Result<Self, Failure> {
+        let mut selected = Self { consumer: targets.consumer.clone(), ..Self::default() };
+        let (lists, ids): (Vec<&str>, Vec<&str>) =
+            targets.targets.iter().map(String::as_str).partition(|target| saved_list::is_list(target));
+        selected.lists = lists.into_iter().map(str::to_owned).collect();
+        let found = cases::find_each(aws, system, &ids, targets.consumer.as_deref()).await?;
+        for (id, messages) in ids.into_iter().zip(found) {
+            if messages.is_empty() {
+                selected.missing.push(id.to_owned());
+            }
+            selected.found.extend(messages.iter().map(|(table, summary)| Case::new(system, table, summary)));
+        }
+
+        if targets.text != Text::default() {
+            let list = narrow(aws, &targets.text, selected.cases()?).await?;
+            (selected.found, selected.lists) = (Vec::new(), vec![list]);
+        }
+        Ok(selected)
+    }
+
+    pub(super) fn groups(&self) -> Result<Groups, Failure> {
+        let mut groups = Groups::new();
+        for case in self.cases()? {
+            let case = case?;
+            *groups.entry((case.owner, case.reason)).or_default() += 1;
+        }
+        Ok(groups)
+    }
+
+    pub(super) fn not_found(&self, target: &str) -> String {
+        let place = self.consumer.as_ref().map(|owner| format!(" of {owner}")).unwrap_or_default();
+        format!("{target}: no message in quarantine{place} has this id, and no list on this machine has this name")
+    }
+
+    pub(super) fn cases(&self) -> Result<impl Iterator<Item = Result<Case, Failure>>, Failure> {
+        Ok(self.found.iter().cloned().map(Ok).chain(self.listed()?))
+    }
+
+    /// Returns the messages that were named by their ids in the user's order, and the FIFO messages of lists last.
+    pub(super) async fn in_order(
+        &self,
+        aws: &Aws,
+        sends: bool,
+    ) -> Result<impl Iterator<Item = Result<Case, Failure>>, Failure> {
+        let fifo = if sends { fifo_in_order(aws, self.listed()?).await? } else { Vec::new() };
+        let others = self.listed()?.filter(move |case| !sends || is_standard(case));
+        Ok(self.found.iter().cloned().map(Ok).chain(others).chain(fifo.into_iter().map(Ok)))
+    }
+
+    fn listed(&self) -> Result<impl Iterator<Item = Result<Case, Failure>>, Failure> {
+        let lists: Vec<_> = self.lists.iter().map(|list| saved_list::read_list(list)).collect::<Result<_, _>>()?;
+        let is_selected = |case: &Result<Case, Failure>| match (case, &self.consumer) {
+            (Ok(case), Some(consumer)) => case.owner == *consumer,
+            _ => true,
+        };
+        Ok(lists.into_iter().flatten().filter(is_selected))
+    }
+}
+
+/// Says whose messages are selected, because an event's id selects those of every consumer.
+pub(super) fn describe(groups: &Groups) -> String {
+    let parts =
+        groups.iter().map(|((owner, reason), number)| format!("{} of {owner} ({reason})", count(*number, "message")));
+    format!("Selected: {}", Vec::from_iter(parts).join(", "))
+}
+
+pub(super) fn nothing_selected(system: &System) -> Failure {
+    Failure::Usage(format!(
+        "none of these messages is in quarantine, and no such list is on this machine; see `oncebox quarantine list{}`",
+        system.scope
+    ))
+}
