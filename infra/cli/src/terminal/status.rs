@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::screen::{Print, Screen};
-use crate::commands::status::concerns::Health;
+use crate::commands::status::concerns::{Health, RETRYING};
 use crate::commands::status::figures::{Outbox, Status};
+use crate::commands::status::{Concern, MISTAKE};
 use crate::wording::{self, count};
 
 /// Stands for a figure that could not be read.
@@ -12,7 +13,7 @@ const UNREAD: &str = "?";
 
 impl Print for Health {
     fn print(&self, screen: &mut Screen) {
-        self.status.outboxes.iter().for_each(|one| outbox(one, screen));
+        self.status.outboxes.iter().for_each(|one| outbox(one, &self.concerns, screen));
         for timers in &self.status.timers {
             screen.line(timers.next_due_at.map_or_else(
                 || "Timers: none is waiting.".to_owned(),
@@ -32,17 +33,31 @@ impl Print for Health {
         }
         for (title, needs_person) in [("Needs a person", true), ("Warnings", false)] {
             let concerns = self.concerns.iter().filter(|concern| concern.needs_person == needs_person);
-            screen.list(title, concerns.map(|concern| concern.text.clone()));
+            screen.list(title, concerns.flat_map(lines));
         }
         let mut seen = BTreeSet::new();
         screen.next(self.concerns.iter().flat_map(|concern| &concern.next).filter(|step| seen.insert(*step)).cloned());
     }
 }
 
-fn outbox(outbox: &Outbox, screen: &mut Screen) {
+/// Returns the finding, and below it its cause. The error of a retry is in the table above.
+fn lines(Concern { text, state, .. }: &Concern) -> Vec<String> {
+    match text.split_once(": ") {
+        Some((finding, _)) if *state == RETRYING => vec![finding.to_owned()],
+        Some((finding, cause)) if *state == MISTAKE => vec![format!("{finding}:"), format!("  {cause}")],
+        _ => vec![text.clone()],
+    }
+}
+
+fn outbox(outbox: &Outbox, concerns: &[Concern], screen: &mut Screen) {
     if outbox.unpublished > 0 {
         let event = outbox.oldest_event.as_deref().unwrap_or("without a time");
-        screen.line(format!("Outbox: {}: {event}", outbox.backlog()));
+        let backlog = outbox.backlog();
+        screen.line(if concerns.iter().any(|concern| concern.text == backlog) {
+            format!("Outbox: the event {event} is late.")
+        } else {
+            format!("Outbox: {backlog}: {event}")
+        });
     } else if outbox.unreadable == 0 && !outbox.has_more {
         screen.line("Outbox: every event is published.");
     }
@@ -104,4 +119,22 @@ fn retries(status: &Status, screen: &mut Screen) {
         ])
     });
     screen.table(["RETRIED BY", "EVENT", "RECEIVED", "LAST ERROR", "TIME (UTC)"], rows);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backlog_and_the_error_of_a_retry_are_not_repeated() {
+        let late = Outbox { unpublished: 3, ..Outbox::default() };
+        let backlog = late.backlog();
+        let concerns = [("late", backlog.clone()), (RETRYING, "mail retries messages: timeout".to_owned())];
+        let concerns = concerns.map(|(state, text)| Concern { state, text, ..Concern::default() }).into();
+
+        let mut screen = Screen::default();
+        Health { status: Status { outboxes: vec![late], ..Status::default() }, concerns }.print(&mut screen);
+        let counts = [&backlog, "mail retries", "timeout"].map(|text| format!("{screen:?}").matches(text).count());
+        assert_eq!(counts, [1, 1, 0], "{screen:?}");
+    }
 }

@@ -1,5 +1,8 @@
 use serde::Serialize;
 
+/// The state of a function that has reported a mistake.
+pub(crate) const MISTAKE: &str = "mistake";
+
 /// Something that is wrong or late.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Concern {

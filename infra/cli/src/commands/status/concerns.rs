@@ -26,6 +26,8 @@ const MAX_IN_FLIGHT: usize = 120_000;
 
 /// The state of a consumer that has messages in quarantine.
 pub(crate) const QUARANTINE: &str = "quarantine";
+/// The state of a consumer whose last attempt has failed.
+pub(crate) const RETRYING: &str = "retrying";
 
 /// The figures, and what they mean.
 #[derive(Debug, Serialize)]
@@ -139,7 +141,7 @@ fn of_consumer(consumer: &Consumer, scope: &str) -> Vec<Concern> {
         let text = format!("{name} retries messages: {}", wording::short(&last.error));
         let trace = format!("{}   # shows what {name} retries", command("trace", &last.event_id, scope));
         concerns
-            .push(Concern { event_id: Some(last.event_id.clone()), ..Concern::warning(name, "retrying", text, trace) });
+            .push(Concern { event_id: Some(last.event_id.clone()), ..Concern::warning(name, RETRYING, text, trace) });
     }
     concerns
 }

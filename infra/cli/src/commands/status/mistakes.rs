@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use oncebox::operations::MistakeLog;
 use serde::{Deserialize, Serialize};
 
-use super::concern::Concern;
+use super::concern::{Concern, MISTAKE};
 use crate::deployment::aws::Aws;
 use crate::deployment::logs;
 use crate::deployment::metrics::{Metric, Metrics};
@@ -85,7 +85,7 @@ impl Reported {
         Concern {
             needs_person: !MistakeLog::is_warning(mistake),
             parts: vec![function.clone()],
-            state: "mistake",
+            state: MISTAKE,
             text: format!("{function} reported the mistake {mistake} in the last hour{detail}"),
             event_id: None,
             next: vec![format!(
