@@ -75,6 +75,18 @@ async function discard([first, second]) {
   await person.follow("button", "Discard all 1", "discard: 1 of 1 message");
 }
 
+async function discardFinally(order, mail) {
+  await misspeltOrder(order);
+  await select(order);
+  await person.follow("button", "Final discard of selected…", "cannot be undone");
+  await person.follow("button", "Discard for good", "The discard is final");
+  await system("lose mail", mail);
+  await person.search(mail);
+  await person.follow("button", "Final discard…", "Warning for notification");
+  await person.inspect("final-discard");
+  await person.follow("button", "Discard for good", "The discard is final");
+}
+
 async function resolve([sent, notSent]) {
   await person.search(`order-${sent}`, "The chain stopped at notification");
   await person.inspect("story");
@@ -142,6 +154,7 @@ for (const [width, colorScheme] of process.env.ALL_SCREENS ? [PHONE, DESKTOP] : 
   for (const id of orders) await misspeltOrder(id);
   await pauseAndResume();
   await discard(garbage);
+  await discardFinally(...ids("final", 2));
   await resolve(mails);
   await editAndRedrive(orders);
   await fireAndCancel(ids(`timer${MARKUP}`, 2));

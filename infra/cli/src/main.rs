@@ -21,6 +21,7 @@ use clap::{CommandFactory, Parser};
 
 use crate::commands::quarantine::act::{Verb, act};
 use crate::commands::quarantine::edit::edit;
+use crate::commands::quarantine::final_discard;
 use crate::commands::quarantine::list::list;
 use crate::commands::quarantine::resolve::resolve;
 use crate::commands::quarantine::show::show;
@@ -73,7 +74,10 @@ async fn run(arguments: Arguments) -> Result<u8, Failure> {
                 let verb = if current_route { Verb::Reroute } else { Verb::Redrive };
                 out.print(&act(&aws, &system, &Prompt, verb, &targets).await?)
             }
-            Command::Quarantine(Quarantine::Discard(targets)) => {
+            Command::Quarantine(Quarantine::Discard { targets, is_final: true }) => {
+                out.print(&final_discard::run(&aws, &system, &Prompt, &targets).await?)
+            }
+            Command::Quarantine(Quarantine::Discard { targets, is_final: false }) => {
                 out.print(&act(&aws, &system, &Prompt, Verb::Discard, &targets).await?)
             }
             Command::Quarantine(Quarantine::Resolve(options)) => {

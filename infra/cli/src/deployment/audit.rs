@@ -6,13 +6,16 @@
 use aws_sdk_dynamodb::types::{AttributeValue, Put};
 use oncebox::dynamodb::Item;
 use oncebox::operations::Entry;
-use oncebox::telemetry::redacted_message;
 use serde::Serialize;
 
 use super::aws::Aws;
 use super::reader::Reader;
 use super::system::System;
 use crate::failure::Failure;
+
+/// The name of both kinds of discard, because every release looks for it.
+pub(crate) const DISCARD: &str = "discard";
+pub(crate) const REDRIVE: &str = "redrive";
 
 /// What a person did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -34,7 +37,7 @@ pub(crate) struct Cause {
 
 /// Records an action before it is carried out, so that none is missing. It can fail afterwards.
 pub(crate) async fn record(aws: &Aws, table: &str, subject: &str, user: &str, action: &str) -> Result<(), Failure> {
-    write(aws, table, subject, user, action, Item::new()).await
+    write(aws, table, subject, user, action, Item::new()).await.map_err(nothing_done)
 }
 
 /// Records an action on an entity or one of its timers, if the system has a quarantine table.
@@ -57,11 +60,23 @@ pub(crate) async fn record_repair(
     user: &str,
     action: &str,
 ) -> Result<(), Failure> {
-    let cause = Item::from([
+    write(aws, table, &entry.key.pk, user, action, cause_of(entry)).await.map_err(nothing_done)
+}
+
+/// Records a final discard once its inbox row is written. The record of a refused one would keep replays from sending the event.
+pub(crate) async fn record_final_discard(aws: &Aws, table: &str, entry: &Entry, user: &str) -> Result<(), Failure> {
+    write(aws, table, &entry.key.pk, user, DISCARD, cause_of(entry)).await
+}
+
+fn nothing_done(failure: Failure) -> Failure {
+    Failure::Failed(format!("nothing was done, because the CLI {failure}"))
+}
+
+fn cause_of(entry: &Entry) -> Item {
+    Item::from([
         ("failed_at".to_owned(), AttributeValue::N(entry.last_failed_at.to_string())),
         ("error".to_owned(), AttributeValue::S(format!("{}: {}", entry.message.reason, entry.message.detail))),
-    ]);
-    write(aws, table, &entry.key.pk, user, action, cause).await
+    ])
 }
 
 async fn write(aws: &Aws, table: &str, subject: &str, user: &str, action: &str, more: Item) -> Result<(), Failure> {
@@ -77,9 +92,7 @@ async fn write(aws: &Aws, table: &str, subject: &str, user: &str, action: &str, 
         .item("action", text(action))
         .build()
         .map_err(Failure::of("record the action"))?;
-    aws.database.store().put(put).await.map_err(|error| {
-        Failure::Failed(format!("could not record who did this, so nothing was done: {}", redacted_message(&error)))
-    })
+    aws.database.store().put(put).await.map_err(Failure::of("record who did this"))
 }
 
 /// Returns what was done with the entities that have this id.
@@ -97,7 +110,12 @@ pub(crate) async fn find(aws: &Aws, table: &str, subject: &str) -> Result<Vec<Ac
     Ok(actions)
 }
 
-fn read(row: &Item) -> Option<Action> {
+/// Returns the owner and the event's key, if a row records an action on a message. Other subjects give no consumer's name.
+pub(crate) fn message_of(row: &Item) -> Option<(&str, &str)> {
+    row.get("pk")?.as_s().ok()?.strip_prefix("audit#")?.split_once('#')
+}
+
+pub(crate) fn read(row: &Item) -> Option<Action> {
     let text = |name| row.get(name)?.as_s().ok().cloned();
     let time = |name| row.get(name)?.as_n().ok()?.parse().ok();
     let cause = time("failed_at").zip(text("error")).map(|(failed_at, error)| Cause { failed_at, error });

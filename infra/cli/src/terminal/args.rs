@@ -201,9 +201,18 @@ Run the same command again to continue after an interruption: what was sent is n
     /// Remove messages without processing them
     #[command(after_help = "\
 Examples:
-  oncebox quarantine discard 01940c1e-… --consumer billing
-  oncebox quarantine discard list-3f9a2c --contains test@example.com")]
-    Discard(Targets),
+  oncebox quarantine discard 01940c1e-… --consumer billing --final    before you apply it by hand
+  oncebox quarantine discard 01940c1e-… --consumer billing            a replay can still apply it
+  oncebox quarantine discard list-3f9a2c --contains test@example.com
+
+Without --consumer, an event's id selects its messages of every consumer.")]
+    Discard {
+        #[command(flatten)]
+        targets: Targets,
+        /// Also make every later copy of the event a duplicate. This cannot be undone
+        #[arg(long = "final")]
+        is_final: bool,
+    },
     /// Say whether a call to a provider was carried out, and send the message back to its queue
     #[command(after_help = "\
 Examples, after you have asked the provider:

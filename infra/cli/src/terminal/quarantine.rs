@@ -71,10 +71,15 @@ impl Print for Details {
 impl Print for Done {
     fn print(&self, screen: &mut Screen) {
         if self.is_dry_run {
-            return screen.line(DRY_RUN);
+            screen.line(DRY_RUN);
+        } else {
+            screen.line(self.headline());
+            self.remarks().iter().for_each(|remark| screen.line(remark));
         }
-        screen.line(self.headline());
-        self.remarks().iter().for_each(|remark| screen.line(remark));
+        for (error, messages) in &self.failed {
+            screen.line(format!("failed: {}", count(*messages, "message")));
+            error.splitn(2, "; ").for_each(|cause_or_remedy| screen.line(format!("  {cause_or_remedy}")));
+        }
     }
 }
 

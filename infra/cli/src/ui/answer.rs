@@ -97,7 +97,7 @@ impl Ui<'_> {
                 views::timers::changed(&timers::change(aws, &system, &Form::Confirmed, verb, &target, ASKED).await?)
             }
             Request::Doctor => views::doctor::page(&doctor::run(aws, find().await?).await?, is_whole()),
-            Request::Repair(form) => views::actions::done(&repair::run(aws, &find().await?, form).await?),
+            Request::Repair(form) => repair::run(aws, &find().await?, form).await?,
             Request::Switch(Deliveries { consumer, enable }) => {
                 let options = switch::Switch { consumer, writing: ASKED };
                 let switched = switch::run(aws, &find().await?, &Form::Confirmed, &options, enable).await?;

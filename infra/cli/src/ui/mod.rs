@@ -89,6 +89,7 @@ fn router(server: Arc<Server>) -> Router {
         .route("/timer", post(|server, Form(form)| ask(server, Request::ChangeTimer(form))))
         .route("/doctor", get(|server| ask(server, Request::Doctor)))
         .route("/act", post(|server, Form(form)| ask(server, Request::Repair(Repair::Act(form)))))
+        .route("/final-discard", post(|server, Form(form)| ask(server, Request::Repair(Repair::FinalDiscard(form)))))
         .route("/edit", post(|server, Form(form)| ask(server, Request::Repair(Repair::Edit(form)))))
         .route("/resolve", post(|server, Form(form)| ask(server, Request::Repair(Repair::Resolve(form)))))
         .route("/selection", post(|server, Form(form)| ask(server, Request::Repair(Repair::Selection(form)))))

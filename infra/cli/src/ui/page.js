@@ -71,7 +71,7 @@ function showSelection({ target }) {
   all.indeterminate = checked.length > 0 && !all.checked;
   selection.querySelector("output").value = `${checked.length} of ${boxes.length} selected${isMixed ? ", with different reasons" : ""}`;
   selection.querySelector("fieldset").disabled = checked.length === 0;
-  selection.querySelector("[value=discard]").disabled = isMixed;
+  for (const button of selection.querySelectorAll("[value$=discard]")) button.disabled = isMixed;
   selection.querySelector("[popovertarget=resolve]").disabled = isMixed || !reasons.has("unknown");
 }
 

@@ -1,6 +1,9 @@
 //! Runs the commands that change messages in quarantine.
 
-use super::request::{Action, NewBody, Picked, PickedVerb, Repair, Resolution};
+use maud::Markup;
+
+use super::request::{Action, FinalDiscard, NewBody, Picked, PickedVerb, Repair, Resolution};
+use super::views::actions;
 use super::views::message::fingerprint;
 use crate::commands::operator::{Operator, Writing};
 use crate::commands::quarantine::act::{self, Verb};
@@ -8,8 +11,8 @@ use crate::commands::quarantine::done::Done;
 use crate::commands::quarantine::edit::{self, Edit};
 use crate::commands::quarantine::filter::Text;
 use crate::commands::quarantine::resolve::{self, Resolve};
-use crate::commands::quarantine::selection;
 use crate::commands::quarantine::targets::Targets;
+use crate::commands::quarantine::{final_discard, selection};
 use crate::deployment::aws::Aws;
 use crate::deployment::cases::Case;
 use crate::deployment::system::System;
@@ -50,22 +53,28 @@ impl Operator for Form<'_> {
     }
 }
 
-pub(super) async fn run(aws: &Aws, system: &System, repair: Repair) -> Result<Done, Failure> {
-    match repair {
+pub(super) async fn run(aws: &Aws, system: &System, repair: Repair) -> Result<Markup, Failure> {
+    let done = match repair {
         Repair::Act(action) => act(aws, system, action).await,
         Repair::Edit(new) => edit(aws, system, new.event.clone(), new.consumer.clone(), Form::Body(&new)).await,
         Repair::Resolve(resolution) => resolve(aws, system, resolution).await,
-        Repair::Selection(picked) => repair_picked(aws, system, &picked).await,
-    }
+        Repair::Selection(picked) => return repair_picked(aws, system, &picked).await,
+        Repair::FinalDiscard(form) => return discard_finally(aws, system, form).await,
+    };
+    Ok(actions::done(&done?))
 }
 
-async fn repair_picked(aws: &Aws, system: &System, picked: &Picked) -> Result<Done, Failure> {
+async fn repair_picked(aws: &Aws, system: &System, picked: &Picked) -> Result<Markup, Failure> {
     let rows = picked.rows.keys().filter_map(|row| row.parse().ok()).collect();
     let list = selection::pick(aws, &picked.list, &rows)?;
     let action = |verb| Action { target: list.clone(), consumer: String::new(), verb };
-    match picked.verb {
+    let done = match picked.verb {
         PickedVerb::Redrive => act(aws, system, action(Verb::Redrive)).await,
         PickedVerb::Discard => act(aws, system, action(Verb::Discard)).await,
+        PickedVerb::FinalDiscard => {
+            let form = FinalDiscard { target: list, consumer: String::new(), confirmed: false };
+            return discard_finally(aws, system, form).await;
+        }
         PickedVerb::Edit => {
             let one = async |case: Case| edit(aws, system, case.id, case.owner, Form::Replacement(picked)).await;
             selection::for_each(aws, system, &list, "edit", one).await
@@ -78,26 +87,43 @@ async fn repair_picked(aws: &Aws, system: &System, picked: &Picked) -> Result<Do
             };
             selection::for_each(aws, system, &list, "resolve", one).await
         }
-    }
+    };
+    Ok(actions::done(&done?))
 }
 
 async fn act(aws: &Aws, system: &System, Action { target, consumer, verb }: Action) -> Result<Done, Failure> {
     if verb == Verb::Discard {
-        selection::check_one_reason(&target)?;
-        if !consumer.is_empty() {
-            selection::check_one_message(aws, system, &target, &consumer).await?;
-        }
+        check_discard(aws, system, &target, &consumer).await?;
     }
-    let consumer = Some(consumer).filter(|consumer| !consumer.is_empty());
-    let targets = Targets {
-        targets: vec![target],
+    act::act(aws, system, &Form::Confirmed, verb, &targets(&target, &consumer, ASKED)).await
+}
+
+/// Asks on a page of its own, because only the consumer knows the warnings that belong before the question.
+async fn discard_finally(aws: &Aws, system: &System, form: FinalDiscard) -> Result<Markup, Failure> {
+    let FinalDiscard { target, consumer, confirmed } = form;
+    check_discard(aws, system, &target, &consumer).await?;
+
+    let targets = targets(&target, &consumer, Writing { dry_run: !confirmed, ..ASKED });
+    let done = final_discard::run(aws, system, &Form::Confirmed, &targets).await?;
+    let needs_answer = !confirmed && done.open() > 0;
+    Ok(if needs_answer { actions::final_question(&done, &target, &consumer) } else { actions::done(&done) })
+}
+
+async fn check_discard(aws: &Aws, system: &System, target: &str, consumer: &str) -> Result<(), Failure> {
+    selection::check_one_reason(target)?;
+    if consumer.is_empty() { Ok(()) } else { selection::check_one_message(aws, system, target, consumer).await }
+}
+
+fn targets(target: &str, consumer: &str, writing: Writing) -> Targets {
+    let consumer = (!consumer.is_empty()).then(|| consumer.to_owned());
+    Targets {
+        targets: vec![target.to_owned()],
         consumer,
         text: Text::default(),
-        writing: ASKED,
+        writing,
         rate: RATE,
         ignores_age: false,
-    };
-    act::act(aws, system, &Form::Confirmed, verb, &targets).await
+    }
 }
 
 async fn edit(aws: &Aws, system: &System, event: String, consumer: String, form: Form<'_>) -> Result<Done, Failure> {

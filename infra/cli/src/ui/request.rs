@@ -23,6 +23,7 @@ pub(super) enum Request {
 
 pub(super) enum Repair {
     Act(Action),
+    FinalDiscard(FinalDiscard),
     Edit(NewBody),
     Resolve(Resolution),
     Selection(Picked),
@@ -54,6 +55,18 @@ pub(super) struct Action {
     #[serde(default)]
     pub(super) consumer: String,
     pub(super) verb: Verb,
+}
+
+#[derive(Deserialize)]
+pub(super) struct FinalDiscard {
+    /// An event or a saved list.
+    pub(super) target: String,
+    /// Empty for every consumer.
+    #[serde(default)]
+    pub(super) consumer: String,
+    /// Whether the person has seen the warnings, and has answered the question.
+    #[serde(default)]
+    pub(super) confirmed: bool,
 }
 
 #[derive(Deserialize)]
@@ -95,6 +108,7 @@ pub(super) struct Picked {
 pub(super) enum PickedVerb {
     Redrive,
     Discard,
+    FinalDiscard,
     Edit,
     Executed,
     NotExecuted,

@@ -13,6 +13,7 @@ mod doubts;
 mod erase;
 mod existing_system;
 mod fifo;
+mod final_discard;
 mod growth;
 mod invocations;
 mod layout;

@@ -57,6 +57,9 @@ pub(crate) async fn act(
             system.scope
         ));
     }
+    if verb == Verb::Discard && !targets.writing.yes {
+        operator.tell("A later copy of an event can still be applied. If you apply the event by hand, add --final.");
+    }
     let question = match verb {
         Verb::Redrive => format!("Send {} back to where they came from?", count(selected_cases, "message")),
         Verb::Reroute => format!("Send {} to where such events go now?", count(selected_cases, "message")),
@@ -183,8 +186,8 @@ async fn carry_out_alone(
 impl Verb {
     fn name(self) -> &'static str {
         match self {
-            Self::Redrive | Self::Reroute => "redrive",
-            Self::Discard => "discard",
+            Self::Redrive | Self::Reroute => audit::REDRIVE,
+            Self::Discard => audit::DISCARD,
         }
     }
 }

@@ -1,14 +1,18 @@
 //! The report of a command that changes messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use crate::commands::operator::Operator;
 use crate::commands::report::Report;
+use crate::failure::Failure;
 use crate::wording::count;
 
 /// Different errors that are remembered.
 const MAX_ERRORS: usize = 20;
+/// Events that a warning names on the terminal.
+const MAX_NAMED: usize = 20;
 
 /// What an action on several messages did.
 #[derive(Debug, Default, Serialize)]
@@ -24,10 +28,17 @@ pub(crate) struct Done {
     /// Edited messages whose new body looks like broken JSON.
     pub(crate) broken_json: usize,
     pub(crate) is_interrupted: bool,
+    /// Whether the discard also stops later copies.
+    pub(crate) is_final: bool,
+    pub(crate) warnings: Warnings,
     /// Whether resolved messages stay in quarantine.
     #[serde(skip)]
     pub(crate) is_held: bool,
 }
+
+/// What the operator must know before applying events by hand, with the ids of these events.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Warnings(pub(crate) BTreeMap<String, BTreeSet<String>>);
 
 /// What happened to one message.
 pub(super) enum Outcome {
@@ -36,19 +47,43 @@ pub(super) enum Outcome {
     Failed(String),
 }
 
+impl From<Result<(), Failure>> for Outcome {
+    fn from(result: Result<(), Failure>) -> Self {
+        result.map_or_else(|failure| Self::Failed(failure.to_string()), |()| Self::Done)
+    }
+}
+
+impl Warnings {
+    /// Returns whether the warning is new for this event.
+    pub(super) fn add(&mut self, consumer: &str, warning: &str, event: &str) -> bool {
+        self.0.entry(format!("{consumer}: {warning}")).or_default().insert(event.to_owned())
+    }
+
+    pub(super) fn tell(&self, operator: &dyn Operator) {
+        for (warning, events) in &self.0 {
+            let named = Vec::from_iter(events.iter().take(MAX_NAMED).map(String::as_str)).join(", ");
+            let rest = if events.len() > MAX_NAMED { ", … (--json lists all)" } else { "" };
+            operator.tell(&format!("Warning for {warning}"));
+            operator.tell(&format!("  {}: {named}{rest}", count(events.len(), "event")));
+        }
+    }
+}
+
 impl Done {
+    /// Counts the messages that have no outcome yet.
+    pub(crate) fn open(&self) -> usize {
+        self.selected.saturating_sub(self.done + self.skipped + self.failed.values().sum::<usize>())
+    }
+
     pub(crate) fn headline(&self) -> String {
         format!("{}: {} of {}", self.action, self.done, count(self.selected, "message"))
     }
 
-    /// Returns what happened to the other messages, and what follows.
+    /// Returns what else has happened, apart from failures, and what follows.
     pub(crate) fn remarks(&self) -> Vec<String> {
         let mut remarks = Vec::new();
         if self.skipped > 0 {
             remarks.push(format!("skipped: {}, no longer in quarantine", count(self.skipped, "message")));
-        }
-        for (error, messages) in &self.failed {
-            remarks.push(format!("failed: {}: {error}", count(*messages, "message")));
         }
         if self.broken_json > 0 {
             remarks.push(format!("warning: {} with a body that is not valid JSON", count(self.broken_json, "message")));
@@ -60,6 +95,12 @@ impl Done {
             }
             "edit" if self.done > 0 => {
                 remarks.push("An edited message stays in quarantine until you redrive it.".into())
+            }
+            _ if self.is_final && self.done == self.selected => {
+                remarks.push("The discard is final, so no later copy is applied.".into());
+            }
+            _ if self.is_final && self.done > 0 => {
+                remarks.push("Do not apply an event by hand unless its own discard has succeeded.".into());
             }
             _ => {}
         }

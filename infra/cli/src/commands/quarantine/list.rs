@@ -153,7 +153,15 @@ impl List {
             next.push(format!(
                 "oncebox quarantine redrive {list}{scope}   # sends {messages} back; fix the cause first"
             ));
-            next.push(format!("oncebox quarantine discard {list}{scope}   # removes them, if nobody needs them"));
+            next.push(format!(
+                "oncebox quarantine discard {list}{scope}   # or removes them; a replay can still apply them"
+            ));
+            // Garbage has no event, and thus no inbox row.
+            if self.groups.iter().any(|group| !group.event_type.is_empty()) {
+                next.push(format!(
+                    "oncebox quarantine discard {list} --final{scope}   # or also stops every copy, before you apply them by hand"
+                ));
+            }
         } else {
             for reason in self.reasons().into_iter().filter(|reason| *reason != Reason::Unknown.as_str()) {
                 next.push(format!("oncebox quarantine list --reason {reason}{scope}   # to repair these together"));

@@ -4,6 +4,7 @@ pub(crate) mod act;
 pub(crate) mod done;
 pub(crate) mod edit;
 pub(crate) mod filter;
+pub(crate) mod final_discard;
 pub(crate) mod list;
 pub(crate) mod message;
 mod order;

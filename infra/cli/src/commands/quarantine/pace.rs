@@ -22,7 +22,7 @@ pub(super) async fn run_each<F: Future<Output = Outcome>>(
     done: &mut Done,
     action: impl Fn(Case) -> F,
 ) -> Result<(), Failure> {
-    let progress = progress::working(done.selected);
+    let progress = progress::working(done.open());
     let mut pace = Pace::new(rate);
     let (mut running, mut busy) = (FuturesUnordered::new(), BTreeSet::<String>::new());
     let interruption = Interruption::watch();

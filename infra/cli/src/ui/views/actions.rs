@@ -2,14 +2,17 @@
 
 use maud::{Markup, html};
 
-use super::parts::{Tone, banner, encoded};
+use super::parts::{Tone, banner, encoded, trace_link};
 use crate::commands::quarantine::done::Done;
+use crate::commands::quarantine::final_discard;
 use crate::commands::report::Report;
 use crate::commands::switch::Switched;
 use crate::wording::{count, printable};
 
 const EXECUTED: &str = "Has the provider confirmed this? The request is then never sent.";
 const NOT_EXECUTED: &str = "Has the provider confirmed this? The request is then sent again.";
+const BOTH_DISCARDS: &str = "After a discard, a replay can still apply the event. A final discard stops every copy, so use it \
+                             before you apply the event by hand.";
 
 pub(super) fn message_address(event: &str, consumer: &str) -> String {
     format!("message?event={}&consumer={}", encoded(event), encoded(consumer))
@@ -38,7 +41,9 @@ pub(super) fn of_message(event: &str, consumer: &str, needs_resolution: bool, al
             input type="hidden" name="consumer" value=(consumer);
             @if !needs_resolution { button.primary name="verb" value="redrive" { "Redrive" } }
             (discard("Discard", "the message"))
+            button.danger formaction="final-discard" { "Final discard…" }
         }
+        p.muted { (BOTH_DISCARDS) }
     }
 }
 
@@ -49,6 +54,7 @@ pub(super) fn of_list(list: &str, total: usize) -> Markup {
             input type="hidden" name="target" value=(list);
             (redrive(&format!("Redrive all {total}"), &messages))
             (discard(&format!("Discard all {total}"), &messages))
+            button.danger formaction="final-discard" { "Final discard of all " (total) "…" }
         }
     }
 }
@@ -66,7 +72,9 @@ pub(super) fn of_selection(list: &str) -> Markup {
                 button type="button" popovertarget="edit" { "Edit…" }
                 button type="button" popovertarget="resolve" { "Resolve…" }
                 (discard("Discard selected", "the selected messages"))
+                button.danger name="verb" value="final_discard" { "Final discard of selected…" }
             }
+            p.muted { (BOTH_DISCARDS) }
             div #edit .card popover {
                 h3 { "Replace text in the selected bodies" }
                 label { "Find" input name="find"; }
@@ -88,7 +96,7 @@ fn redrive(label: &str, messages: &str) -> Markup {
 }
 
 fn discard(label: &str, messages: &str) -> Markup {
-    let question = format!("Remove {messages} for ever, without processing?");
+    let question = format!("Remove {messages} for ever, without processing? A later copy can still be applied.");
     html! { button.danger name="verb" value="discard" data-confirm=(question) { (label) } }
 }
 
@@ -99,8 +107,34 @@ fn response() -> Markup {
     }
 }
 
+/// Shows what the preview of a final discard has found, and asks.
+pub(crate) fn final_question(preview: &Done, target: &str, consumer: &str) -> Markup {
+    let details = html! {
+        (findings(preview))
+        p { (final_discard::question(preview.open())) }
+        form.fields method="post" action="final-discard" {
+            input type="hidden" name="target" value=(target);
+            input type="hidden" name="consumer" value=(consumer);
+            button.danger name="confirmed" value="true" { "Discard for good" }
+            a.button href="quarantine" { "Cancel" }
+        }
+    };
+    banner(Tone::Warning, "Confirm the final discard", details)
+}
+
+fn findings(done: &Done) -> Markup {
+    html! {
+        @for (error, messages) in &done.failed { p { "failed: " (count(*messages, "message")) ": " (printable(error)) } }
+        @for (warning, events) in &done.warnings.0 {
+            p { strong { "Warning for " (printable(warning)) } }
+            ul { @for event in events { li { (trace_link(event)) } } }
+        }
+    }
+}
+
 pub(crate) fn done(done: &Done) -> Markup {
     let details = html! {
+        (findings(done))
         @for remark in done.remarks() { p { (printable(&remark)) } }
         p { a href="quarantine" { "Back to the quarantine" } }
     };

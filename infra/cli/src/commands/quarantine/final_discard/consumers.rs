@@ -1,0 +1,93 @@
+//! Asks the function that owns a message for a final discard.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use oncebox::operations::Entry;
+use oncebox::operations::final_discard::{Answer, Refusal, Report, Request};
+use oncebox::quarantine::QuarantinedMessage;
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::commands::quarantine::origin::owners;
+use crate::deployment::aws::Aws;
+use crate::deployment::cases::Case;
+use crate::deployment::dry_run;
+use crate::deployment::invoker::Invoker;
+use crate::deployment::system::{Function, System};
+use crate::failure::Failure;
+
+pub(super) struct Consumers<'a> {
+    aws: &'a Aws,
+    system: &'a System,
+    invoker: Invoker,
+    /// The functions that do not know the request. They are not asked again, because each invocation counts as a crash.
+    outdated: RefCell<BTreeSet<&'a str>>,
+}
+
+impl<'a> Consumers<'a> {
+    pub(super) async fn new(aws: &'a Aws, system: &'a System) -> Self {
+        let invoker = Invoker::new(aws, &Vec::from_iter(system.consumers())).await;
+        Self { aws, system, invoker, outdated: RefCell::default() }
+    }
+
+    pub(super) async fn ask(
+        &self,
+        case: &Case,
+        entry: &Entry,
+        request: fn(&QuarantinedMessage) -> Result<Request, Refusal>,
+    ) -> Result<Report, Failure> {
+        let refused = |refusal: Refusal| Failure::Failed(refusal.to_string());
+        let request = request(&entry.message).map_err(refused)?;
+        let request = serde_json::to_value(request).map_err(Failure::of("write the request"))?;
+        let function = self.owner(case, entry)?;
+
+        let response: Value = dry_run::request_with(self.aws, Some(&self.invoker), function, &request, Some).await?;
+        match Answer::deserialize(&response) {
+            Ok(answer) => answer.map_err(refused),
+            Err(_) if has_crashed(&response) => Err(Failure::Failed(format!(
+                "the function {} crashed or timed out; read the log {}, and repeat the command",
+                function.name, function.log_group
+            ))),
+            Err(_) => {
+                self.outdated.borrow_mut().insert(&function.name);
+                Err(outdated(function))
+            }
+        }
+    }
+
+    /// Returns the function that can write the inbox row of a message.
+    fn owner(&self, case: &Case, entry: &Entry) -> Result<&'a Function, Failure> {
+        // A consumer of another stage can have the same name.
+        let owners = owners(self.system, entry)?.into_iter();
+        let owners = owners.filter(|function| function.setting("QUARANTINE_TABLE") == Some(&case.table));
+        match owners.max_by_key(|function| function.reads(&entry.message.received_from)) {
+            None => Err(Failure::Failed(format!(
+                "the message is in {}, which the selected {} does not use; select the message's stage with --system",
+                case.table, case.owner
+            ))),
+            Some(function) if function.is_other_language => Err(Failure::Failed(format!(
+                "the function {} is written in another language, and only the Rust library makes a discard final; discard the \
+                 message without --final",
+                function.name
+            ))),
+            Some(function) if self.outdated.borrow().contains(&*function.name) => Err(outdated(function)),
+            Some(function) => Ok(function),
+        }
+    }
+}
+
+/// Returns whether the response is an error of Lambda itself, and not one of the function's code.
+fn has_crashed(response: &Value) -> bool {
+    let field = |name| response.get(name).and_then(Value::as_str).unwrap_or_default();
+    ["Runtime.", "Sandbox."].iter().any(|kind| field("errorType").starts_with(kind))
+        || field("errorMessage").contains("Task timed out")
+}
+
+fn outdated(function: &Function) -> Failure {
+    Failure::Failed(format!(
+        "the function {} did not answer the final discard, as releases before 0.1.7 and other languages never do; deploy it with \
+         the present release, or discard the message without --final",
+        function.name
+    ))
+}

@@ -1,0 +1,101 @@
+//! Messages that are no longer in quarantine. Only the inbox shows whether a final discard has removed them.
+
+use std::collections::BTreeSet;
+
+use oncebox::operations::{PendingCallError, PendingCalls};
+
+use super::DISCARDED_BEFORE;
+use crate::deployment::audit;
+use crate::deployment::aws::Aws;
+use crate::deployment::cases::Case;
+use crate::deployment::reader::Reader;
+use crate::deployment::system::{Function, System};
+use crate::failure::Failure;
+use crate::shell::command;
+
+/// Where a message has been in quarantine.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    table: String,
+    pub(super) owner: String,
+    /// The key of its event.
+    pub(super) key: String,
+}
+
+impl Place {
+    pub(super) fn of(case: &Case) -> Self {
+        let key = case.pk.strip_prefix(&format!("{}#", case.owner)).unwrap_or_default();
+        Self { table: case.table.clone(), owner: case.owner.clone(), key: key.to_owned() }
+    }
+
+    fn function<'a>(&self, system: &'a System) -> Option<&'a Function> {
+        let mut owners = system.functions.iter().filter(|function| function.owner() == self.owner);
+        owners.find(|function| function.setting("QUARANTINE_TABLE") == Some(&self.table))
+    }
+}
+
+/// Returns for each id where people have acted on a message with it. Their records also have sources that no setting names.
+pub(super) async fn find(
+    aws: &Aws,
+    system: &System,
+    ids: &[String],
+    consumer: Option<&str>,
+) -> Result<Vec<BTreeSet<Place>>, Failure> {
+    let mut found = vec![BTreeSet::new(); ids.len()];
+    let keys = Vec::from_iter(ids.iter().map(|id| system.event_keys(id)));
+    for table in system.values("QUARANTINE_TABLE").into_iter().filter(|_| !ids.is_empty()) {
+        let mut reader = Reader::scan(aws, table).keys_only().showing("keys in quarantine");
+        while let Some(rows) = reader.next().await? {
+            let messages = rows.iter().filter_map(audit::message_of);
+            for (owner, key) in messages.filter(|(owner, _)| consumer.is_none_or(|consumer| consumer == *owner)) {
+                let own_id = key.split_once('#').map_or(key, |(_, id)| id);
+                for ((id, keys), places) in ids.iter().zip(&keys).zip(&mut found) {
+                    if id == own_id || keys.iter().any(|known| known == key) {
+                        places.insert(Place { table: table.to_owned(), owner: owner.to_owned(), key: key.to_owned() });
+                    }
+                }
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Fails unless the event has a final discard in one of these places. Returns the warnings, each with its consumer.
+pub(super) async fn check_final(
+    aws: &Aws,
+    system: &System,
+    id: &str,
+    places: BTreeSet<Place>,
+) -> Result<Vec<(String, String)>, Failure> {
+    let (mut warnings, mut is_final, mut problem) = (Vec::new(), false, None);
+    for place in places {
+        let Some(function) = place.function(system) else { continue };
+        let warning = match function.applied(aws, &place.key).await? {
+            Some(row) if row.is_discarded => {
+                is_final = true;
+                warnings.extend(call_warning(aws, function, &place.key).await?.map(|text| (place.owner.clone(), text)));
+                DISCARDED_BEFORE
+            }
+            Some(_) => *problem.insert("the event has been applied meanwhile, so do not apply it by hand"),
+            None => *problem
+                .insert("the message has left quarantine without a final discard, so a copy can still be applied"),
+        };
+        warnings.push((place.owner, warning.to_owned()));
+    }
+
+    if is_final {
+        return Ok(warnings);
+    }
+    let problem =
+        problem.unwrap_or("the message has left quarantine, and its consumer is not among the selected functions");
+    Err(Failure::Failed(format!("{problem}; see what happened with `{}`", command("trace", id, &system.scope))))
+}
+
+async fn call_warning(aws: &Aws, function: &Function, key: &str) -> Result<Option<String>, Failure> {
+    let Some(table) = function.setting("PENDING_CALLS_TABLE") else { return Ok(None) };
+    match PendingCalls::new(aws.database.clone(), table).find_by_key(function.owner(), key).await {
+        Ok(call) => Ok(Some(format!("{} may have carried out the event's call before its discard", call.provider))),
+        Err(PendingCallError::NotFound) => Ok(None),
+        Err(error) => Err(Failure::of(format!("read the pending calls in {table}"))(error)),
+    }
+}
