@@ -7,7 +7,7 @@ use oncebox::restore::Doubt;
 use super::screen::{DRY_RUN, Print, Screen};
 use crate::commands::replay::Forecast;
 use crate::commands::report::Report;
-use crate::commands::restore::{Doubtful, Kind, Loss, Restored, UsedTable, Waiting};
+use crate::commands::restore::{Discarded, Doubtful, Kind, Loss, Restored, UsedTable, Waiting};
 use crate::shell::command;
 use crate::wording::{self, count};
 
@@ -85,12 +85,13 @@ impl Print for Restored {
             screen.line("If events differ because you have corrected their handler, add --accept and their --type.");
         }
         print_doubts(screen, &self.to_compare);
+        print_discarded(screen, &self.discarded);
         screen.line(NOT_REPAIRED);
         let gaps = self.tables.gaps.iter().filter(|gap| !gap.is_accepted);
         screen.list("More can be lost; correct this, or add --accept-losses", gaps.map(|gap| gap.cause.clone()));
         screen.list("Correct this", self.tables.problems.iter().cloned());
         screen.list("Warnings", self.tables.warnings.iter().cloned());
-        if self.waiting.len().max(losses.len()).max(self.to_compare.len()) > MAX_LISTED {
+        if self.waiting.len().max(losses.len()).max(self.to_compare.len()).max(self.discarded.len()) > MAX_LISTED {
             screen.line("With --json, all events are listed.");
         }
         if self.is_dry_run {
@@ -137,6 +138,26 @@ fn print_losses(screen: &mut Screen, losses: &[&Loss]) {
         Kind::Event => "add the --system of an event in no outbox, or have such events sent again, oldest first, and resume their consumer; add --accept-losses only after that, because a late copy can overwrite newer events",
     });
     screen.list("No redo brings these back", BTreeSet::from_iter(advice).into_iter().map(str::to_owned));
+}
+
+fn print_discarded(screen: &mut Screen, events: &[Discarded]) {
+    let rows =
+        events.iter().take(MAX_LISTED).map(|Discarded { consumer, event_id, discarded_at, is_final, .. }| {
+            [
+                wording::time(*discarded_at),
+                consumer.clone(),
+                event_id.clone(),
+                if *is_final { "yes" } else { "no" }.to_owned(),
+            ]
+        });
+    screen.table(["DISCARDED (UTC)", "CONSUMER", "EVENT", "FINAL"], rows);
+
+    let by_hand = (!events.is_empty())
+        .then_some("if you applied one by hand after the backup, do that again in the restored tables");
+    let replayed = events.iter().any(|event| !event.is_final).then_some(
+        "if you replayed one after a discard that was not final, replay it again with --event and --consumer",
+    );
+    screen.list("Discarded events are not redone", by_hand.into_iter().chain(replayed).map(str::to_owned));
 }
 
 fn print_doubts(screen: &mut Screen, events: &[Doubtful]) {

@@ -23,6 +23,7 @@ mod reconcile;
 mod repairs;
 mod replay;
 mod restore;
+mod restored_discards;
 mod routes;
 mod scale;
 mod scans;

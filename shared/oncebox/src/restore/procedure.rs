@@ -108,6 +108,11 @@ impl Restore {
         self.events.iter_mut().for_each(|event| event.is_left_out = event.consumer != consumer);
     }
 
+    /// Leaves out the lost events for which `keep` is false. They hold nothing back. Call it after [`find`](Self::find).
+    pub fn retain(&mut self, keep: impl FnMut(&Lost) -> bool) {
+        self.events.retain(keep);
+    }
+
     /// Returns the events in their order, each with the one that will hold it back.
     pub fn forecast(&mut self) -> &[Lost] {
         skips::remove_queued(&mut self.events);

@@ -27,6 +27,8 @@ pub(super) struct Findings {
     /// The lost events whose messages were not found.
     pub(super) missing: Vec<LostWrite>,
     pub(super) resent: Vec<Resent>,
+    /// The final discards of the spans, by their consumers and keys.
+    pub(super) discards: BTreeMap<(String, String), LostWrite>,
 }
 
 /// Call it after the consumers have seen all messages.
@@ -49,6 +51,11 @@ pub(super) async fn read(
         while let Some(rows) = reader.next().await? {
             for search in &mut searches {
                 rows.iter().for_each(|row| search.note(row));
+            }
+            for (consumer, spans, inbox) in &consumers {
+                let read = |row| LostWrite::of_discard(row, inbox, consumer.owner(), (spans, consumer.timeout));
+                let discards = rows.iter().filter_map(read);
+                findings.discards.extend(discards.map(|one| ((one.writer.clone(), one.key.clone()), one)));
             }
             for (api, spans, inbox) in &apis {
                 let lost = rows.iter().filter_map(|row| LostWrite::of_request(row, inbox, (spans, api.timeout)));

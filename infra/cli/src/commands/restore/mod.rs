@@ -1,11 +1,13 @@
 //! `oncebox replay --restore`: redoes the writes that a restore from a backup has lost.
 
+mod discards;
 mod inbox;
 mod losses;
 mod replaced;
 mod tables;
 
 use std::cell::RefCell;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
@@ -37,6 +39,8 @@ use crate::deployment::{audit, dry_run, occupied};
 use crate::failure::Failure;
 use crate::progress;
 use crate::wording::{self, count};
+pub(crate) use discards::Discarded;
+use discards::Discards;
 use losses::Producers;
 pub(crate) use losses::{Kind, Loss};
 use replaced::ReplacedUpserts;
@@ -92,6 +96,8 @@ pub(crate) struct Restored {
     pub(crate) without_message: Vec<Missing>,
     /// The lost writes that no redo brings back, with those events.
     pub(crate) losses: Vec<Loss>,
+    /// The final discards of the span, and the discarded events that would otherwise be redone.
+    pub(crate) discarded: Vec<Discarded>,
     #[serde(flatten)]
     pub(crate) tables: Tables,
     /// The consumers whose queues are paused.
@@ -339,14 +345,16 @@ impl<'a> Functions<'a> {
         producers: &Producers<'_>,
         report: &mut Restored,
     ) -> Result<(Restore, ReplacedUpserts), Failure> {
-        let (restore, replaced) = self.show_events(system, producers, &mut report.losses).await?;
+        let (restore, replaced) = self.show_events(system, producers, report).await?;
         let paused = self.all.iter().filter(|(function, _)| function.is_paused());
         report.paused = paused.map(|(function, _)| function.owner().to_owned()).collect();
 
-        let inbox::Findings { requests, missing, resent } =
+        let inbox::Findings { requests, missing, resent, discards } =
             inbox::read(self.aws, &restore, &self.all, producers).await?;
         report.losses.extend(requests.into_values().map(|request| Loss::new(Kind::Request, request)));
         report.to_compare.extend(resent.into_iter().map(Doubtful::from));
+        report.discarded.extend(discards.into_values().map(Discarded::finally));
+        report.discarded.sort_by_key(|event| Reverse(event.discarded_at));
         for lost in missing {
             report.without_message.push(Missing { consumer: lost.writer.clone(), event_key: lost.key.clone() });
             report.losses.push(Loss::new(Kind::Event, lost));
@@ -364,12 +372,12 @@ impl<'a> Functions<'a> {
     }
 
     /// Shows each consumer all kept events, because it can have applied an old one late, and its messages in quarantine. Adds the
-    /// lost writes of producers that have emitted one.
+    /// lost writes of producers that have emitted one, and the discarded events.
     async fn show_events(
         &self,
         system: &System,
         producers: &Producers<'_>,
-        losses: &mut Vec<Loss>,
+        report: &mut Restored,
     ) -> Result<(Restore, ReplacedUpserts), Failure> {
         let (aws, mut restore, mut replaced) = (self.aws, Restore::default(), ReplacedUpserts::default());
         let subscriptions = Subscriptions::read(aws, system).await?;
@@ -377,7 +385,7 @@ impl<'a> Functions<'a> {
         for table in system.values("OUTBOX_TABLE").into_iter().filter(|table| system.keep_days(table) > 0) {
             let (mut kept, routes) = (KeptEvents::new(aws, table, &all), system.routes(table));
             let mut batches = pin!(self.invoker.in_order(kept.batches(), |events| {
-                losses.extend(events.iter().filter_map(|event| producers.write_of(table, event)));
+                report.losses.extend(events.iter().filter_map(|event| producers.write_of(table, event)));
                 self.show_kept(&subscriptions, &routes, events)
             }));
             while let Some(found) = batches.try_next().await? {
@@ -386,8 +394,13 @@ impl<'a> Functions<'a> {
             }
         }
 
+        let mut discards = Discards::default();
         for (table, quarantine) in system.quarantines(aws) {
             let pages = Reader::scan(aws, &table).showing("rows in quarantine").pages().map_err(Failure::from);
+            let is_restored = |owner: &str| {
+                self.all.iter().any(|(one, _)| one.owner() == owner && one.setting("QUARANTINE_TABLE") == Some(&table))
+            };
+            let pages = pages.inspect_ok(|rows| rows.iter().for_each(|row| discards.note(row, is_restored)));
             let batches =
                 pages.map_ok(|rows| stream::iter(self.batches_of(system, &rows).into_iter().map(Ok::<_, Failure>)));
             let ask = |(function, rows)| self.show_quarantined(&quarantine, function, rows);
@@ -396,6 +409,7 @@ impl<'a> Functions<'a> {
                 restore.add(found);
             }
         }
+        report.discarded = discards.take_from(&mut restore);
         Ok((restore, replaced))
     }
 
