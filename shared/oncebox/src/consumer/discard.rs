@@ -50,6 +50,9 @@ struct Checked<'a> {
     state: Result<Event, Refusal>,
 }
 
+/// An event that can be discarded, with what the operator is told about it.
+type Unfinished<'a> = (&'a Envelope, Event);
+
 /// What the [`Delivery`] of one event borrows.
 struct Task<'a> {
     event: Arc<Envelope>,
@@ -135,7 +138,7 @@ impl FinalDiscard<'_> {
         &self,
         others: Vec<Checked<'a>>,
         failed: (String, &'a Envelope),
-    ) -> Result<(Vec<(&'a Envelope, Event)>, usize), Refusal> {
+    ) -> Result<(Vec<Unfinished<'a>>, usize), Refusal> {
         let (mut seen, mut unfinished, mut finished) = (HashMap::from([failed]), Vec::new(), HashSet::new());
         for Checked { event, key, state } in others {
             match state {
