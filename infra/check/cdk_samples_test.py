@@ -17,9 +17,10 @@ ROOT = Path(__file__).resolve().parents[2]
 CDK = ROOT / "infra" / "cdk"
 CARGO = """#!/bin/sh
 echo "$@" > arguments
-for name in outbox-relay outbox-sweeper place-order charge-order book-order; do
-  mkdir -p target/lambda/$name && touch target/lambda/$name/bootstrap.zip
+for name in outbox-relay outbox-sweeper place-order charge-order book-order show-balance; do
+  mkdir -p target/cdk/$name && echo $name > target/cdk/$name/bootstrap
 done
+echo "$EDIT" >> target/cdk/charge-order/bootstrap
 """
 
 
@@ -29,11 +30,15 @@ def samples(page, language):
 
 [SHOP] = samples("deploy.md", "ts")
 [LINT] = [each for each in samples("deploy.md", "sh") if each.startswith("cfn-lint")]
-SUBSCRIBE, ADMIT = samples("connect-services.md", "ts")
-# The shop's tables and alarm topic, without what publishes.
-LEDGER = re.sub(r"^const topic = .*\n", "", SHOP.partition("const inboxTable")[0], flags=re.MULTILINE).replace("shop-dev", "ledger-dev")
+LEDGER, IMPORT, ADMIT = samples("connect-services.md", "ts")
+OWN_APP = SHOP[: SHOP.index("// The shop's stack")] + re.sub(r"const ledger = .*\n", lambda line: line[0] + IMPORT, LEDGER)
 [KEPT_INBOX] = re.findall(r"`(TableV2.fromTableName[^`]*)`", (ROOT / "docs" / "how-to" / "deploy.md").read_text())
-APPS = {"shop": SHOP.replace("createInboxTable(stack, 'Inbox')", KEPT_INBOX), "shared": SHOP + ADMIT, "ledger": LEDGER + SUBSCRIBE}
+APPS = {
+    "shop": SHOP.replace("createInboxTable(stack, 'Inbox')", KEPT_INBOX),
+    "shared": SHOP + ADMIT,
+    "both": SHOP + LEDGER,
+    "ledger": OWN_APP,
+}
 
 
 def of_type(template, kind):
@@ -69,13 +74,16 @@ class CdkSamples(unittest.TestCase):
         self.assertNotIn("aws:cdk:warning", (folder / f"{stack}.metadata.json").read_text())
         return json.loads((folder / f"{stack}.template.json").read_text())
 
+    def output(self, file):
+        return json.loads((self.project / "infra" / "cdk.out" / file).read_text())
+
     def lint(self, stack):
         self.shell(LINT.replace("template.yaml", f"cdk.out/{stack}.template.json"))
 
     def assert_built_for(self, template, architecture, *flags):
         self.assertEqual([each["Architectures"] for each in of_type(template, "Lambda::Function")], [[architecture]] * 4)
         built = (self.project / "arguments").read_text().split()
-        self.assertEqual(built[: built.index("--output-format")], ["lambda", "build", f"--{architecture.replace('_', '-')}", *flags])
+        self.assertEqual(built[: built.index("--lambda-dir")], ["lambda", "build", f"--{architecture.replace('_', '-')}", *flags])
 
     def test_on_aws_the_app_is_a_release_for_arm64_and_admits_the_other_account(self):
         template = self.synthesize("shared", "shop-dev")
@@ -95,7 +103,33 @@ class CdkSamples(unittest.TestCase):
         settings = [each["Environment"]["Variables"] for each in of_type(template, "Lambda::Function")]
         self.assertEqual([each["INBOX_TABLE"] for each in settings if "INBOX_TABLE" in each], ["INBOX_NAME"] * 2)
 
-    def test_a_service_without_an_outbox_subscribes_to_the_export(self):
+    def test_only_a_changed_function_is_packaged_again(self):
+        """CDK zips the folder of an asset only if its bucket lacks the asset's hash."""
+
+        def folders(edit):
+            self.synthesize("shop", "shop-dev", EDIT=edit)
+            return {name for name, each in self.output("shop-dev.assets.json")["files"].items() if each["source"]["packaging"] == "zip"}
+
+        before, after = folders("before"), folders("after")
+        self.assertEqual((len(after), len(after - before)), (4, 1))
+        self.assertNotIn("zip", (self.project / "arguments").read_text())
+
+    def test_the_second_stack_follows_the_shop_and_its_api_only_reads(self):
+        # As in an app from `cdk init`.
+        flags = json.dumps({"@aws-cdk/core:defaultCrossStackReferences": "weak", "@aws-cdk/core:validateAgainstDefaultRules": True})
+        template = self.synthesize("both", "ledger-dev", CDK_CONTEXT_JSON=flags, CDK_VALIDATION="true")
+        self.lint("ledger-dev")
+        self.assertIn("shop-dev", self.output("manifest.json")["artifacts"]["ledger-dev"]["dependencies"])
+        self.assertEqual(len(of_type(template, "SNS::Subscription")), 1)
+        self.assertEqual([each["AuthType"] for each in of_type(template, "Lambda::Url")], ["AWS_IAM"])
+
+        api = {"Resources": {name: each for name, each in template["Resources"].items() if name.startswith("ShowBalance")}}
+        [function], [policy] = of_type(api, "Lambda::Function"), of_type(api, "IAM::Policy")
+        self.assertEqual(function["Environment"]["Variables"].keys(), {"ACCOUNTS_TABLE", "METRICS_NAMESPACE", "RUST_LOG"})
+        self.assertIn("dynamodb:GetItem", json.dumps(policy))
+        self.assertNotRegex(json.dumps(policy), "dynamodb:(Put|Update|Delete|BatchWrite)Item")
+
+    def test_a_service_in_another_app_subscribes_to_the_export(self):
         template = self.synthesize("ledger", "ledger-dev")
         self.lint("ledger-dev")
         self.assertEqual([each["TopicArn"] for each in of_type(template, "SNS::Subscription")], [{"Fn::ImportValue": "shop-dev-topic"}])

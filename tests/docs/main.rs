@@ -4,10 +4,12 @@
 mod adoption_after;
 mod busy_items;
 mod calls;
+mod changes;
 mod consumer;
 mod effects;
 mod formats;
 mod how_to;
+mod ledger;
 mod opentelemetry;
 #[rustfmt::skip] // It has the default format, as in the reader's project.
 #[path = "../../templates/starter/src/lib.rs"]
