@@ -330,6 +330,12 @@ check-install: infra/cdk/node_modules/.package-lock.json ## install the last com
 	$(VENV) emulator cargo-lambda sam
 	PYTHONPATH=infra/local .local/emulator/bin/python tests/install/install_test.py $(addprefix -k ,$(STEP))
 
+.PHONY: check-ledger
+check-ledger: $(if $(NO_BUILD),,build) infra/cdk/node_modules/.package-lock.json ## run the manual's second service with SAM and with CDK: STEP=cdk, NO_BUILD=1
+	$(VENV) emulator runner cargo-lambda
+	cd infra/cdk && npm run build
+	PYTHONPATH=infra/local .local/emulator/bin/python tests/install/ledger_test.py $(addprefix -k ,$(STEP))
+
 .PHONY: sim
 sim: ## simulate whole systems with faults: MINUTES=2, SEED=42, SEEDS=50, CALM=1, SERIAL=1, MUTANT=list, OUTAGES=1, LOAD=1
 	@# With an example among the targets, the dependencies keep the features of `make build` and are not compiled again.
