@@ -16,7 +16,7 @@ use crate::shell::{option, resume};
 use crate::wording::count;
 
 /// SNS and EventBridge keep no history of their subscriptions.
-pub(crate) const ONLY_LOOKS_LOST: &str = "If the consumer has subscribed later or its filter was widened, earlier events only look lost, and a replay would apply them. To leave them out, set --from to the time of that change.";
+pub(crate) const ONLY_LOOKS_LOST: &str = "If the consumer has subscribed later or its filter was widened, earlier events only look lost, and a replay would apply them. To leave them out, set --from to the time of that change plus 15 minutes, for which SNS can keep an old filter.";
 
 /// A command that is right only if something holds that a person must confirm. It never stands in `next`, which scripts run unread.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
