@@ -50,6 +50,8 @@ pub(crate) struct Code {
     pub(crate) emits: bool,
     /// How many restores its span stands for.
     pub(crate) restores: u8,
+    /// Whether its library does not know the request of a final discard.
+    pub(crate) is_earlier_release: bool,
 }
 
 /// What the handler returns.
@@ -147,6 +149,7 @@ impl Code {
             is_only_in_item: false,
             emits: false,
             restores: 0,
+            is_earlier_release: false,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Drives the real library through every short history, and checks five rules in every state.
+//! Drives the real library through every short history, and checks six rules in every state.
 //!
 //! Between invocations, a system is only rows, messages and what the provider has done. The search keeps that as a value, and
 //! starts a new process on a copy of it for each step.
@@ -10,6 +10,7 @@
 //! | `rules` | what must hold, and the documented limits |
 //! | `recovery` | the documented steps that finish an event |
 //! | `restore` | a restore of the user's table, and the command that follows it |
+//! | `discard` | a final discard, its rule, and the situations that it must meet |
 //! | `search` | the breadth-first search |
 //! | `world`, `outside`, `message` | rows, calls and message bodies |
 //! | `process`, `network` | one run of the library, and the faults of its requests |
@@ -34,10 +35,13 @@
 //!   and without faults.
 //! * The relay and the tool's own code do not run, and a producer runs only with timers or as a router. The operator's
 //!   steps call the library as the tool does.
+//! * A final discard meets one fault, or one copy between its requests. An earlier release is today's library without the
+//!   answer to that request. `tests/compat` runs the real one.
 //! * Of two deliveries that overlap, a process is interrupted up to three times. One transaction can be late, meet a
 //!   conflict, lose its response, or be stopped by a crash.
 
 mod code;
+mod discard;
 mod message;
 mod metrics;
 mod mutants;
@@ -56,6 +60,7 @@ mod timers;
 mod words;
 mod world;
 
+pub use discard::meetings::Meeting;
 pub use mutants::Mutant;
 pub use rules::{Breach, Limit};
 pub use search::{Bounds, Report, Violation, explore};

@@ -29,6 +29,7 @@ fn main() -> ExitCode {
         println!("\n{violation}");
     }
     let limits: Vec<String> = report.limits.iter().map(|limit| format!("{limit:?}")).collect();
+    let meetings: Vec<String> = report.meetings.iter().map(|meeting| format!("{meeting:?}")).collect();
     let result = json!({
         "scenarios": report.scenarios,
         "depth": bounds.depth,
@@ -36,6 +37,7 @@ fn main() -> ExitCode {
         "states": report.states,
         "invocations": report.invocations,
         "limits": limits,
+        "final_discards_met": meetings,
         "violations": report.violations.len(),
         "seconds": start.elapsed().as_secs(),
     });

@@ -1,9 +1,13 @@
 //! Mistakes, most of which oncebox once had. Each is added from outside, by changing what the library gets or has stored.
 
+use aws_sdk_dynamodb::types::TransactWriteItem;
+use oncebox_testing::text;
+
 use crate::network::Fault;
 use crate::operator::Repair;
 use crate::process::Task;
-use crate::world::{PENDING_CALLS, World};
+use crate::restore::RECEIPT;
+use crate::world::{PENDING_CALLS, World, is_discard, string};
 
 /// A mistake that the exploration must find.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,19 +26,52 @@ pub enum Mutant {
     FiresWithoutCondition,
     /// A write has no guard for what its handler has read.
     NoGuards,
+    /// A final discard writes no inbox row.
+    FinalDiscardWithoutRow,
+    /// A final discard reads the inbox, and then writes its row without a condition.
+    FinalDiscardWithoutCondition,
+    /// A final discard reads the pending call, but its transaction does not depend on it.
+    FinalDiscardIgnoresCall,
+    /// The tool removes the message before it asks the function.
+    FinalDiscardRemovesFirst,
+    /// The receipt of a final discard looks like that of a commit with writes.
+    FinalDiscardClaimsWrites,
 }
 
 impl Mutant {
+    /// Changes the transaction of a final discard.
+    pub(crate) fn weaken(self, actions: &mut Vec<TransactWriteItem>) {
+        let Some(row) = actions[0].put.as_mut().filter(|put| is_discard(&put.item)) else { return };
+        match self {
+            Self::FinalDiscardWithoutCondition => {
+                row.condition_expression = None;
+                (row.expression_attribute_names, row.expression_attribute_values) = (None, None);
+            }
+            Self::FinalDiscardIgnoresCall => actions.truncate(1),
+            Self::FinalDiscardClaimsWrites => {
+                let receipt = string(&row.item, RECEIPT).unwrap().replace("true", "false");
+                row.item.insert(RECEIPT.to_owned(), text(receipt));
+            }
+            _ => {}
+        }
+    }
+
     /// Changes the rows that a process has left.
     pub(crate) fn corrupt(self, task: &Task<'_>, faults: &[(usize, Fault)], world: &mut World) {
         let forgets_call = match self {
             Self::DiscardForgetsCall => matches!(task, Task::Repair(Repair::Discard, ..)),
             Self::ThrottlingForgetsKey => faults.iter().any(|(_, fault)| *fault == Fault::RetryThrottled),
+            Self::FinalDiscardWithoutRow => return world.rows.retain(|(_, row)| !is_discard(row)),
             Self::RestoresInbox => false,
             // These change settings or requests instead.
-            Self::SortsUnrelatedCounters | Self::TrustsRaisedWindow | Self::FiresWithoutCondition | Self::NoGuards => {
-                false
-            }
+            Self::SortsUnrelatedCounters
+            | Self::TrustsRaisedWindow
+            | Self::FiresWithoutCondition
+            | Self::NoGuards
+            | Self::FinalDiscardWithoutCondition
+            | Self::FinalDiscardIgnoresCall
+            | Self::FinalDiscardRemovesFirst
+            | Self::FinalDiscardClaimsWrites => false,
         };
         world.rows.retain(|(table, _)| !forgets_call || *table != PENDING_CALLS);
     }

@@ -14,16 +14,20 @@ use oncebox::dynamodb::{Database, Item, Page, Query, Store, StoreError, WriteErr
 use oncebox::http::{Response, Transport, TransportError};
 use oncebox::time::{Clock, IdGenerator};
 use oncebox_testing::MemoryStore;
+use tokio::sync::Barrier;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::code::Action;
 use crate::message::event_named;
+use crate::mutants::Mutant;
 use crate::outside::Call;
 use crate::world::{EFFECTS, Id, TABLES, TIMERS, World, id_number, id_text, string};
 
 /// Above the number of any id in a state.
 const FIRST_NEW_ID: Id = 0x1000;
+/// After this time, a final discard goes on although its rival has not finished. It is shorter than any timeout.
+const RIVAL_TIME: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Fault {
@@ -42,6 +46,24 @@ pub(crate) enum Fault {
     Rejected,
     /// The provider carries out the request. Its client loses the response, retries, and is throttled.
     RetryThrottled,
+    /// A copy of the message is delivered before this request of a final discard.
+    Copy(Rival),
+}
+
+/// How far a copy gets while a final discard waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Rival {
+    Finishes,
+    /// Its call is carried out, and the response is lost.
+    LosesResponse,
+    /// Its call is carried out, and it holds the lease until that expires.
+    KeepsCalling,
+}
+
+impl Rival {
+    pub(crate) fn among(faults: &[(usize, Fault)]) -> Option<Self> {
+        faults.iter().find_map(|(_, fault)| if let Fault::Copy(rival) = fault { Some(*rival) } else { None })
+    }
 }
 
 /// Faults with the numbers of their requests.
@@ -81,15 +103,12 @@ impl Request {
         use Fault::{Refused, Rejected, RequestLost, ResponseLost, ResponseLostOnce, RetryThrottled};
         let faults = match self {
             Self::Read(_) => vec![(RequestLost, true)],
-            Self::Write { tables, is_applied } => vec![
+            Self::Write { is_applied, .. } => vec![
                 (Refused, true),
                 (RequestLost, true),
                 // If a condition is false, a lost response leaves the same as a lost request.
                 (ResponseLost, is_applied),
-                (
-                    ResponseLostOnce,
-                    TABLES.into_iter().zip(tables).any(|table| matches!(table, (EFFECTS | TIMERS, true))),
-                ),
+                (ResponseLostOnce, self.uses(EFFECTS) || self.uses(TIMERS)),
             ],
             Self::Call { client_retries } => vec![
                 (Refused, true),
@@ -100,6 +119,11 @@ impl Request {
             ],
         };
         faults.into_iter().filter_map(|(fault, is_possible)| is_possible.then_some(fault)).collect()
+    }
+
+    pub(crate) fn uses(self, table: &str) -> bool {
+        let (Self::Read(tables) | Self::Write { tables, .. }) = self else { return false };
+        TABLES.into_iter().zip(tables).any(|used| used == (table, true))
     }
 
     pub(crate) fn has_effect(self) -> bool {
@@ -142,6 +166,9 @@ struct Inner {
     is_concurrent: bool,
     timer_faults: TimerFaults,
     started: Instant,
+    mutant: Option<Mutant>,
+    /// A final discard and its rival meet here before and after the rival runs.
+    handover: Barrier,
     log: Mutex<Log>,
 }
 
@@ -161,6 +188,7 @@ pub(crate) struct Log {
     /// The write whose next retry has an expired signature.
     expiring: Option<Vec<TransactWriteItem>>,
     has_crashed: bool,
+    has_met_rival: bool,
 }
 
 impl Network {
@@ -172,7 +200,34 @@ impl Network {
         let store = world.store();
         let (effects, ids, log) = (world.rows_of(EFFECTS).count(), FIRST_NEW_ID.into(), Mutex::default());
         let (era, now, started) = (world.era, world.now(), Instant::now());
-        Self(Arc::new(Inner { store, era, now, effects, ids, faults, is_concurrent, timer_faults, started, log }))
+        Self(Arc::new(Inner {
+            store,
+            era,
+            now,
+            effects,
+            ids,
+            faults,
+            is_concurrent,
+            timer_faults,
+            started,
+            mutant: None,
+            handover: Barrier::new(2),
+            log,
+        }))
+    }
+
+    pub(crate) fn with_mutant(mut self, mutant: Option<Mutant>) -> Self {
+        Arc::get_mut(&mut self.0).unwrap().mutant = mutant;
+        self
+    }
+
+    /// Runs `delivery` at the request that has [`Fault::Copy`], if there is one.
+    pub(crate) async fn run_rival(&self, delivery: impl Future) {
+        if Rival::among(&self.0.faults).is_some() {
+            self.0.handover.wait().await;
+            let _ = tokio::time::timeout(RIVAL_TIME, delivery).await;
+            self.0.handover.wait().await;
+        }
     }
 
     pub(crate) fn database(&self) -> Database {
@@ -219,6 +274,11 @@ impl Network {
         let fault = self.begin(Request::Call { client_retries }).await;
         let key = key.as_deref().map(id_number);
         let call = Call { event: event_named(event), action, key, is_remembered: key.is_some() };
+        // A final discard makes no call, so this is its rival.
+        if let Some(rival @ (Rival::LosesResponse | Rival::KeepsCalling)) = Rival::among(&self.0.faults) {
+            self.log().calls.push(call);
+            return if rival == Rival::KeepsCalling { pending().await } else { Answer::Silence };
+        }
         let mut log = self.log();
         let number = log.requests.len() - 1;
         match fault {
@@ -238,6 +298,11 @@ impl Network {
         self.0.log.lock().unwrap()
     }
 
+    fn next_fault(&self) -> Option<Fault> {
+        let number = self.log().requests.len();
+        self.0.faults.iter().find(|(at, _)| *at == number).map(|(_, fault)| *fault)
+    }
+
     /// Numbers a request, and returns its fault. After a crash, it never returns.
     async fn begin(&self, request: Request) -> Option<Fault> {
         if let Some(pause) =
@@ -250,9 +315,14 @@ impl Network {
             pause.timers.iter().for_each(|row| self.0.store.put_item(TIMERS, row.clone()));
             tokio::time::sleep_until(self.0.started + pause.after).await;
         }
+        if matches!(self.next_fault(), Some(Fault::Copy(_))) && !std::mem::replace(&mut self.log().has_met_rival, true)
         {
+            self.0.handover.wait().await;
+            self.0.handover.wait().await;
+        }
+        {
+            let fault = self.next_fault().filter(|fault| !matches!(fault, Fault::Copy(_)));
             let mut log = self.log();
-            let fault = self.0.faults.iter().find(|(at, _)| *at == log.requests.len()).map(|(_, fault)| *fault);
             log.has_crashed |= fault == Some(Fault::Crash);
             if !log.has_crashed {
                 log.requests.push(request);
@@ -333,6 +403,9 @@ impl Store for Network {
         mut actions: Vec<TransactWriteItem>,
         token: &'a str,
     ) -> BoxFuture<'a, Result<(), WriteError>> {
+        if let Some(mutant) = self.0.mutant {
+            mutant.weaken(&mut actions);
+        }
         if self.0.timer_faults.ignores_event_id {
             for delete in actions.iter_mut().filter_map(|action| action.delete.as_mut()) {
                 (delete.condition_expression, delete.expression_attribute_values) = (None, None);

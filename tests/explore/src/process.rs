@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::future::join;
 use oncebox::consumer::Verdict;
 use oncebox::dynamodb::Store;
 use oncebox::operations::Advice;
@@ -12,6 +13,7 @@ use oncebox_testing::{MemoryPublisher, SqsBatch};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::code::{CONSUMER, Code, Reading};
+use crate::discard::{self, Ending};
 use crate::message::{Age, Content, message_id};
 use crate::metrics;
 use crate::mutants::Mutant;
@@ -27,6 +29,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const PAST_LEASE: Duration = Duration::from_secs(60);
 /// A little more than the retry window, and the deliveries that a failing message has in that time.
 const EXHAUSTED: (Duration, u32) = (Duration::from_mins(48 * 60 + 30), 202);
+/// The message id of a copy that is delivered during a final discard. No queue is long enough to have it.
+const RIVAL_ID: u32 = 35;
 
 /// What a process is started for.
 #[derive(Debug, Hash)]
@@ -35,6 +39,8 @@ pub(crate) enum Task<'a> {
     DryRun(Code, Reading, &'a [Rc<Content>]),
     /// Acts on the entry at this position in quarantine. The providers tell an operator about these calls.
     Repair(Repair, usize, &'a [Call]),
+    /// Discards the entry at this position finally. The content is that of a copy.
+    DiscardFinally(Code, usize, &'a Content),
     /// Asks what to do about this entry.
     Advise(usize),
     Replay,
@@ -73,6 +79,11 @@ impl Outcome {
         let (faults, requests, commits, calls, lost, sent, given_up, response) = Default::default();
         Self { faults, requests, snapshot, ids, commits, calls, lost, sent, given_up, response }
     }
+
+    /// Returns how a final discard has ended, unless it has crashed.
+    pub(crate) fn ending(&self) -> Option<&Ending> {
+        self.response.as_ref()?.ending.as_ref()
+    }
 }
 
 /// What a process has said.
@@ -88,6 +99,7 @@ pub(crate) struct Response {
     pub(crate) advice: Option<Advice>,
     /// Whether a discarded or removed event had other data than the pending call under its id.
     pub(crate) is_other_event: bool,
+    ending: Option<Ending>,
 }
 
 #[derive(Debug, Clone)]
@@ -185,7 +197,8 @@ impl<'a> Processes<'a> {
         self.invocations += 1;
         let publisher = MemoryPublisher::default();
         let (network, mut response) = self.runtime.block_on(async {
-            let network = Network::new(&before.world, faults.clone(), self.scenario.floor().is_some());
+            let network = Network::new(&before.world, faults.clone(), self.scenario.floor().is_some())
+                .with_mutant(self.scenario.mutant);
             let response = network.until_crash(work(self.scenario, before, task, network.clone(), &publisher)).await;
             (network, response)
         });
@@ -227,6 +240,10 @@ fn further_faults(outcome: &Outcome, task: &Task<'_>) -> Faults {
                 faults
                     .extend(requests.get(at).into_iter().flat_map(|request| request.faults()).map(|fault| (at, fault)));
             }
+            Task::DiscardFinally(code, ..) if at < requests.len() => {
+                faults
+                    .extend(discard::faults(*code, requests[at], &outcome.faults).into_iter().map(|fault| (at, fault)));
+            }
             // The tool can be interrupted, for example after it has sent a message and before it removes the entry.
             Task::Repair(..) if matches!(requests.get(at), Some(Request::Write { .. })) => {
                 faults.push((at, Fault::Crash))
@@ -267,6 +284,15 @@ async fn work(
             response.is_other_event = matches!(repair, Repair::Discard | Repair::Remove(_))
                 && tool.finds_other_event(&before.quarantined[*entry].key).await;
             response.refusal = tool.repair(*repair, &before.quarantined[*entry], calls).await.err();
+        }
+        Task::DiscardFinally(code, entry, copy) => {
+            let start = || code.start(scenario, Reading::USUAL, &network);
+            let rival = network.run_rival(async {
+                start().process(&lambda_event(scenario, &network, &[(RIVAL_ID, Age::New, copy)]), deadline).await
+            });
+            let key = &before.quarantined[*entry].key;
+            let command = discard::command(scenario, (*code, start()), &network, key, deadline);
+            response.ending = Some(join(Box::pin(command), Box::pin(rival)).await.0);
         }
         Task::Advise(entry) => {
             let tool = operator::Tool::new(scenario, &network, publisher, deadline);

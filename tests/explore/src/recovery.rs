@@ -3,6 +3,7 @@
 use oncebox::operations::Advice;
 
 use crate::code::{Handler, Reading};
+use crate::discard::rules::Discard;
 use crate::operator::Repair;
 use crate::process::Task;
 use crate::rules::Limit;
@@ -22,7 +23,10 @@ pub(crate) enum Next {
 
 pub(crate) fn next(model: &mut Model<'_>, state: &State) -> Next {
     let step = |step| Next::Steps(vec![step], None);
-    let is_missing = |event: usize| state.fates[event].is_given_up && state.fates[event].commits == 0;
+    let is_missing = |event: usize| {
+        let fate = &state.fates[event];
+        (fate.is_given_up || fate.discard != Discard::None) && fate.commits == 0
+    };
     let queued = state.queue.iter().map(|message| message.content.events[0]);
     let mut waiting = queued.chain(state.snapshot.quarantined.iter().map(|entry| entry.events[0]));
     if state.outside.late.is_some() {

@@ -10,6 +10,7 @@ use oncebox::time::Deadline;
 use serde_json::Value;
 
 use crate::code::{Action, App, CONSUMER, Code, Handler, Mood, Operation, Reading, Repeat};
+use crate::discard::rules::Discard;
 use crate::scenario::Scenario;
 use crate::step::{State, Step};
 use crate::world::START;
@@ -30,7 +31,8 @@ pub(crate) fn steps(state: &State) -> impl Iterator<Item = Step> {
     // A request to the replaced table cannot reach the restored one.
     let can_restore = state.code.restores < MAX_RESTORES && state.outside.late.is_none();
     let is_lost = state.fates.iter().any(|fate| fate.lost.is_some());
-    can_restore.then_some(Step::Restore).into_iter().chain(is_lost.then_some(Step::Redo))
+    let is_discarded = state.code.restores > 0 && state.fates.iter().any(|fate| fate.discard != Discard::None);
+    can_restore.then_some(Step::Restore).into_iter().chain((is_lost || is_discarded).then_some(Step::Redo))
 }
 
 /// Returns the step that brings a lost event nearer to its end: the handler must read what it read before.
@@ -63,8 +65,18 @@ pub(crate) fn make_earlier(value: &mut AttributeValue, millis: i64) {
 /// Returns what a later step can learn from a receipt, and the time of its call.
 pub(crate) fn facts(receipt: &str) -> (String, Option<i64>) {
     let receipt: Value = serde_json::from_str(receipt).unwrap();
-    let facts =
-        ["/no_writes", "/sent", "/data", "/wrote", "/saw", "/call/operation", "/call/code", "/call/key", "/call/place"];
+    let facts = [
+        "/no_writes",
+        "/discarded",
+        "/sent",
+        "/data",
+        "/wrote",
+        "/saw",
+        "/call/operation",
+        "/call/code",
+        "/call/key",
+        "/call/place",
+    ];
     let facts = facts.map(|fact| receipt.pointer(fact).map(Value::to_string).unwrap_or_default());
     (facts.join(" "), receipt.pointer("/call/started_at").and_then(Value::as_i64))
 }

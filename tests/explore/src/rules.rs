@@ -5,6 +5,8 @@
 //! 3. Every verdict, error, dry run and count is true, and what an operator has removed stays removed.
 //! 4. If the faults end, the documented steps finish the event. `recovery` takes these steps.
 //! 5. A timer fires once, never early, and never after its cancel was committed. `timers` checks this.
+//! 6. If a final discard succeeds, it has reported every earlier effect and call, and none follows. If it fails, its message
+//!    is still in quarantine. `discard` checks this.
 
 use std::time::Duration;
 
@@ -12,6 +14,7 @@ use oncebox::consumer::Verdict;
 use oncebox::inbox::Retention;
 
 use crate::code::{Action, Client, Handler, Repeat, STOCK};
+use crate::discard::{self, rules::Discard};
 use crate::message::{Content, Message, Start};
 use crate::network::Commit;
 use crate::operator::Repair;
@@ -64,6 +67,12 @@ pub enum Breach {
     FiredTwice,
     /// A timer does not fire, or its event has no effect.
     TimerLost,
+    /// An effect is committed or a call is sent after a final discard has succeeded.
+    ActedAfterFinalDiscard,
+    /// A final discard succeeds without reporting an earlier effect or call.
+    HiddenByFinalDiscard,
+    /// A final discard fails, and its message has left quarantine.
+    RemovedByFailedDiscard,
 }
 
 /// A documented exception to a rule.
@@ -89,6 +98,8 @@ pub enum Limit {
     GapOfRemovedEvent,
     /// The advice is to check or correct the data and to discard the message.
     FinishedByOperator,
+    /// A version without inbox rows does not see a final discard, and a final discard does not see its effects.
+    DiscardWithoutInboxRows,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -118,6 +129,7 @@ pub(crate) struct Fate {
     /// What a restore has undone, until it is committed again.
     pub(crate) lost: Option<Option<Action>>,
     has_emitted: bool,
+    pub(crate) discard: Discard,
 }
 
 /// Adds an operator's command to the fates of the events.
@@ -194,6 +206,7 @@ impl Judge<'_> {
             Step::Repair(repair, entry) => record_repair(repair, &before.snapshot.quarantined[entry], outcome, state),
             _ => {}
         }
+        discard::rules::record(before, step, outcome, state);
         self.forget(state);
     }
 
@@ -272,8 +285,13 @@ impl Judge<'_> {
         &content.events[..content.events.partition_point(|event| *event < self.0.start.handled())]
     }
 
-    /// Returns whether each event is applied, outdated by a newer version of its item, or too late for the stock.
+    /// Returns whether no event needs a further delivery.
     fn are_settled(self, state: &State, events: &[usize]) -> bool {
+        events.iter().all(|event| state.fates[*event].discard != Discard::None || self.are_applied(state, &[*event]))
+    }
+
+    /// Returns whether each event is applied, outdated by a newer version of its item, or too late for the stock.
+    pub(crate) fn are_applied(self, state: &State, events: &[usize]) -> bool {
         let keeps_newest = self.0.has(|handler| handler == Handler::Upsert);
         let is_outdated = |event: usize| keeps_newest && state.fates[event..].iter().any(|fate| fate.commits > 0);
         let is_sold_out = self.0.floor().is_some_and(|floor| total_commits(state) + floor >= STOCK.1);

@@ -3,12 +3,15 @@
 use crate::code::{Client, Code, Handler, Mood, Operation, Reading, Repeat};
 use crate::message::Start;
 use crate::mutants::Mutant;
+use crate::{discard, restore};
 
 /// One system. Its histories can deploy any of its versions, and change to any of its readings, in any order.
 #[derive(Debug, Clone)]
 pub(crate) struct Scenario {
     pub(crate) start: Start,
     pub(crate) is_fifo: bool,
+    /// Whether the handler has refused the first message, and a copy has arrived since.
+    pub(crate) starts_in_quarantine: bool,
     /// The first one runs at the start.
     pub(crate) versions: Vec<Code>,
     /// The first one is what the handler reads at the start.
@@ -27,11 +30,18 @@ const CALLS: [Handler; 5] = [HTTP_WITH_KEY, HTTP_WITHOUT_KEY, SDK_WITH_KEY, SDK_
 
 impl Scenario {
     pub(crate) fn all() -> Vec<Self> {
-        [several_messages(), two_events(), calls(), effects(), crate::restore::scenarios()].concat()
+        [several_messages(), two_events(), calls(), effects(), restore::scenarios(), discard::scenarios()].concat()
     }
 
     pub(crate) fn new(start: Start, is_fifo: bool, code: Code) -> Self {
-        Self { start, is_fifo, versions: vec![code], readings: vec![Reading::USUAL], mutant: None }
+        Self {
+            start,
+            is_fifo,
+            starts_in_quarantine: false,
+            versions: vec![code],
+            readings: vec![Reading::USUAL],
+            mutant: None,
+        }
     }
 
     pub(crate) fn deploying(mut self, versions: impl IntoIterator<Item = Code>) -> Self {

@@ -9,13 +9,14 @@ use std::rc::Rc;
 use std::sync::Mutex;
 use std::thread;
 
+use crate::discard::meetings::Meeting;
 use crate::mutants::Mutant;
 use crate::process::Task;
 use crate::recovery::{self, Next};
 use crate::rules::{Breach, Finding, Judge, Limit};
 use crate::scenario::Scenario;
 use crate::step::{Cause, Model, State, Transition};
-use crate::{metrics, overlap, timers, words};
+use crate::{discard, metrics, overlap, timers, words};
 
 /// Which histories to explore.
 #[derive(Debug, Clone)]
@@ -43,6 +44,8 @@ pub struct Report {
     pub has_folded: bool,
     /// The limits that have excused a history.
     pub limits: BTreeSet<Limit>,
+    /// The situations that final discards have met.
+    pub meetings: BTreeSet<Meeting>,
     /// The shortest history of each kind.
     pub violations: Vec<Violation>,
 }
@@ -105,6 +108,7 @@ impl Report {
         self.invocations += other.invocations;
         self.has_folded |= other.has_folded;
         self.limits.extend(other.limits);
+        self.meetings.extend(other.meetings);
         self.violations.extend(other.violations);
     }
 }
@@ -150,6 +154,7 @@ struct Search<'a> {
     /// The states from which the documented steps were taken.
     recovered: HashSet<u64>,
     limits: BTreeSet<Limit>,
+    meetings: BTreeSet<Meeting>,
     violations: BTreeMap<(Breach, BTreeSet<Cause>), Vec<String>>,
 }
 
@@ -161,6 +166,7 @@ impl<'a> Search<'a> {
             seen: HashSet::new(),
             recovered: HashSet::new(),
             limits: BTreeSet::new(),
+            meetings: BTreeSet::new(),
             violations: BTreeMap::new(),
         }
     }
@@ -188,13 +194,16 @@ impl<'a> Search<'a> {
             invocations: self.model.processes.invocations(),
             has_folded: self.model.processes.has_folded,
             limits: self.limits,
+            meetings: self.meetings,
             violations: self.violations.into_iter().map(violation).collect(),
         }
     }
 
     /// Adds a step to a history. The history ends there if the step does harm, but not if it only says something false.
     fn extend(&mut self, history: &Rc<History>, transition: Transition) -> Option<Rc<History>> {
-        let findings = self.judge.step(history.state(), &transition);
+        let mut findings = self.judge.step(history.state(), &transition);
+        findings.extend(discard::rules::check(self.judge, history.state(), &transition));
+        self.meetings.extend(Meeting::of(history.state(), &transition));
         let longer = Rc::new(History::Step(Rc::clone(history), transition));
         findings.iter().for_each(|finding| self.note(*finding, &longer, None));
         let is_harmless = |finding: &Finding| match finding {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use oncebox_testing::{item, number, text};
 
-use crate::code::{Code, Handler, LONG_WINDOW_DAYS, Reading, STOCK};
+use crate::code::{Code, Handler, LONG_WINDOW_DAYS, Mood, Reading, STOCK};
 use crate::message::{Age, Content, EVENTS, Message};
 use crate::network::Fault;
 use crate::operator::Repair;
@@ -14,7 +14,7 @@ use crate::process::{Outcome, PAST_LEASE, Processes, Task};
 use crate::restore;
 use crate::rules::{Fate, Judge};
 use crate::scenario::Scenario;
-use crate::world::{EFFECTS, ERA, PENDING_CALLS, Snapshot, World, fingerprint};
+use crate::world::{EFFECTS, ERA, PENDING_CALLS, Quarantined, Snapshot, World, fingerprint};
 
 /// Longer than the lifetime of a key.
 const LONG_DAY: Duration = Duration::from_hours(25);
@@ -48,6 +48,8 @@ pub(crate) enum Step {
     Deploy(Code),
     /// An operator acts on the entry at this position in quarantine.
     Repair(Repair, usize),
+    /// An operator discards the entry at this position with `--final`.
+    DiscardFinally(usize),
     Replay,
     /// The user's table is restored to its state at the start, and the consumer is deployed with the span.
     Restore,
@@ -84,6 +86,8 @@ pub enum Cause {
     Window,
     /// An operator has discarded a message.
     Discard,
+    /// An operator has discarded a message with `--final`, or has tried to.
+    FinalDiscard,
     /// An operator has edited a message.
     Edit,
     /// An operator has resolved a call.
@@ -182,7 +186,18 @@ impl<'a> Model<'a> {
             fates: Default::default(),
         };
         self.bodies.iter().for_each(|body| state.receive(body));
+        if self.scenario.starts_in_quarantine {
+            let (refuse, accept) = (Step::Read(Reading::of(0, Mood::Refuses)), Step::Read(state.reading));
+            for step in [refuse, Step::Deliver { first: 0, count: 1 }, accept, Step::Copy(0)] {
+                state = self.take(&state, step, 0).remove(0).state;
+            }
+        }
         state
+    }
+
+    /// Returns the message of the start that an entry has, or `None` if it was edited.
+    fn original(&self, entry: &Quarantined) -> Option<Rc<Content>> {
+        self.bodies.iter().find(|body| body.events == entry.events && !entry.is_corrected).cloned()
     }
 
     /// Returns every step that can follow a state.
@@ -216,6 +231,8 @@ impl<'a> Model<'a> {
                 repairs.push(Repair::Correct);
             }
             steps.extend(repairs.into_iter().map(|repair| Step::Repair(repair, position)));
+            // The tool refuses an edited message before it asks the function.
+            steps.extend(self.original(entry).map(|_| Step::DiscardFinally(position)));
         }
         let waits = [Wait::Lease, Wait::KeyLifetime, Wait::RetryWindow, Wait::InboxWindow];
         steps.extend(waits.into_iter().filter(|wait| state.can_wait(*wait)).map(Step::Wait));
@@ -231,6 +248,7 @@ impl<'a> Model<'a> {
 
     /// Returns every way in which a step can end with at most `faults` faults.
     pub(crate) fn take(&mut self, before: &State, step: Step, faults: usize) -> Vec<Transition> {
+        let copy;
         let task = match step {
             Step::Deliver { first, count } => {
                 let batch = before.queue[first..][..count].iter();
@@ -243,6 +261,10 @@ impl<'a> Model<'a> {
             },
             Step::Repair(Repair::Resolve, entry) => Some(Task::Repair(Repair::Resolve, entry, &before.outside.calls)),
             Step::Repair(repair, entry) => Some(Task::Repair(repair, entry, &[])),
+            Step::DiscardFinally(entry) => {
+                copy = self.original(&before.snapshot.quarantined[entry]).unwrap();
+                Some(Task::DiscardFinally(before.code, entry, &copy))
+            }
             Step::Replay => Some(Task::Replay),
             Step::Redo => Some(Task::Redo(before.code, before.reading, restore::needs_response(before))),
             Step::Erase | Step::Restore => Some(Task::Erase),
@@ -303,7 +325,7 @@ impl<'a> Model<'a> {
             }
             Step::Wait(Wait::KeyLifetime | Wait::InboxWindow) => state.outside.forget(),
             Step::Restore => state.code.restores += 1,
-            Step::Erase | Step::Repair(..) | Step::Replay | Step::Redo => {}
+            Step::Erase | Step::Repair(..) | Step::DiscardFinally(_) | Step::Replay | Step::Redo => {}
         }
         if let Some(outcome) = outcome {
             state.outside.renumber(&outcome.ids);
@@ -347,6 +369,7 @@ impl Transition {
             Step::Deploy(code) if code.has_subject != before.code.has_subject => Some(Cause::Decoder),
             Step::Deploy(code) if code.has_long_window != before.code.has_long_window => Some(Cause::Window),
             Step::Deploy(_) => Some(Cause::Handler),
+            Step::DiscardFinally(_) => Some(Cause::FinalDiscard),
             Step::Repair(Repair::Discard, _) => Some(Cause::Discard),
             Step::Repair(Repair::Correct | Repair::Remove(_), _) => Some(Cause::Edit),
             Step::Repair(Repair::Resolve, _) => Some(Cause::Resolve),

@@ -5,8 +5,9 @@ use std::fmt::{self, Display, Formatter};
 use oncebox::consumer::Verdict;
 
 use crate::code::{Client, Code, Handler, LONG_WINDOW_DAYS, Mood, Operation, Reading, Repeat};
+use crate::discard::Ending;
 use crate::message::{Age, EVENTS, Message, Start};
-use crate::network::{Fault, Request, Tables};
+use crate::network::{Fault, Request, Rival, Tables};
 use crate::operator::Repair;
 use crate::process::Outcome;
 use crate::rules::Breach;
@@ -38,6 +39,9 @@ impl Display for Violation {
             Breach::FiredAfterCancel => (5, "a timer fires after it was cancelled or rescheduled"),
             Breach::FiredTwice => (5, "a timer fires twice"),
             Breach::TimerLost => (5, "a timer is lost"),
+            Breach::ActedAfterFinalDiscard => (6, "an effect or a call follows a final discard"),
+            Breach::HiddenByFinalDiscard => (6, "a final discard does not report an earlier effect or call"),
+            Breach::RemovedByFailedDiscard => (6, "a final discard fails, and its message has left quarantine"),
         };
         writeln!(f, "Rule {rule} is broken: {problem}. {:?}\nStart: {}.", self.causes, self.scenario)?;
         self.steps.iter().zip(1..).try_for_each(|(step, number)| writeln!(f, "{number:>3}. {step}"))
@@ -54,7 +58,8 @@ impl Display for Scenario {
             Start::OneAggregate => "three messages of one aggregate",
             Start::ThreeEntities => "three decoded messages of three entities",
         };
-        write!(f, "{start}, {} queue, {}", if self.is_fifo { "FIFO" } else { "standard" }, self.versions[0])?;
+        let place = if self.starts_in_quarantine { " in quarantine and its copy" } else { "" };
+        write!(f, "{start}{place}, {} queue, {}", if self.is_fifo { "FIFO" } else { "standard" }, self.versions[0])?;
         let others: Vec<String> = self.versions[1..].iter().map(Code::to_string).collect();
         if others.is_empty() { Ok(()) } else { write!(f, " (or {})", others.join("; ")) }
     }
@@ -83,6 +88,7 @@ impl Display for Code {
             (self.has_long_window, &window),
             (self.is_only_in_item, ", only in the item"),
             (self.emits, ", with restores"),
+            (self.is_earlier_release, ", earlier release"),
         ];
         details.iter().filter(|(is_set, _)| *is_set).try_for_each(|(_, detail)| f.write_str(detail))
     }
@@ -119,6 +125,14 @@ pub(crate) fn step(before: &State, transition: &Transition) -> String {
                 Repair::Remove(event) => format!("removes {} from", EVENTS[event]),
             };
             format!("An operator {verb} the quarantined message ({}, {}).", events(&entry.events), entry.reason)
+        }
+        Step::DiscardFinally(entry) => {
+            let entry = &before.snapshot.quarantined[entry];
+            format!(
+                "An operator finally discards the quarantined message ({}, {}).",
+                events(&entry.events),
+                entry.reason
+            )
         }
         Step::Replay => "An operator replays the outbox.".to_owned(),
         Step::Restore => "The table is restored to its state at the start, and the span is deployed.".to_owned(),
@@ -157,7 +171,21 @@ fn results(before: &State, batch: &[Message], transition: &Transition, outcome: 
         lines.push(format!("Metrics: Applied {}, Unhandled {}.", response.counted_applied, response.counted_unhandled));
     }
     lines.extend(response.refusal.iter().map(|refusal| format!("The tool refuses: {refusal}.")));
+    lines.extend(outcome.ending().map(ending));
     lines
+}
+
+fn ending(ending: &Ending) -> String {
+    match &ending.answer {
+        None => "The function does not know the request.".to_owned(),
+        Some(Err(refusal)) => format!("The function refuses: {refusal}."),
+        Some(Ok(_)) if !ending.has_succeeded => "The tool cannot remove the message.".to_owned(),
+        Some(Ok(report)) => {
+            let events =
+                report.events.iter().map(|event| format!("{} with the warnings {:?}", event.id, event.warnings()));
+            format!("The command succeeds for {}.", list(events))
+        }
+    }
 }
 
 pub(crate) fn request(request: Option<&Request>) -> String {
@@ -180,6 +208,14 @@ pub(crate) fn fault(fault: Fault, is_late: bool, at: usize, requests: &[Request]
         Fault::ResponseLostOnce => format!("Lost once: the response to {request}."),
         Fault::Rejected => "The provider rejects the call.".to_owned(),
         Fault::RetryThrottled => "The client loses the response, retries, and is throttled.".to_owned(),
+        Fault::Copy(rival) => {
+            let end = match rival {
+                Rival::Finishes => "finishes",
+                Rival::LosesResponse => "loses the response to its call",
+                Rival::KeepsCalling => "keeps waiting for its call",
+            };
+            format!("After {at} requests of the command, a copy is delivered and {end}.")
+        }
     }
 }
 

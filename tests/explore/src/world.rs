@@ -56,6 +56,8 @@ pub(crate) struct Snapshot {
     pub(crate) print: Print,
     pub(crate) quarantined: Vec<Quarantined>,
     pub(crate) has_lease: bool,
+    /// The events that have the inbox row of a final discard.
+    pub(crate) discarded: Vec<usize>,
     /// The messages that have a row which only their own deliveries read.
     pub(crate) noted_messages: Vec<u32>,
 }
@@ -138,8 +140,8 @@ impl World {
 
     /// Returns the snapshot, and the earlier numbers of its ids.
     pub(crate) fn snapshot(mut self) -> (Snapshot, Vec<Id>) {
-        // Only a restore reads them.
-        self.rows.iter_mut().for_each(|(_, row)| drop(row.remove(RECEIPT)));
+        // Only a restore reads the receipt of a commit.
+        self.rows.iter_mut().filter(|(_, row)| !is_discard(row)).for_each(|(_, row)| drop(row.remove(RECEIPT)));
         self.snapshot_with_receipts()
     }
 
@@ -157,7 +159,9 @@ impl World {
         let has_lease = canon.has_lease;
         let (print, ids) = canon.finish();
         let noted_messages = self.rows_of(QUARANTINE).filter_map(noted_message).collect();
-        (Snapshot { world: self, print, quarantined, has_lease, noted_messages }, ids)
+        let discarded = self.rows_of(INBOX).filter(|row| is_discard(row));
+        let discarded = discarded.map(|row| event_of_key(string(row, "pk").unwrap())).collect();
+        (Snapshot { world: self, print, quarantined, has_lease, discarded, noted_messages }, ids)
     }
 }
 
@@ -224,7 +228,7 @@ impl Quarantined {
         Self {
             key: EntryKey { pk: text("pk").to_owned(), sk: text("sk").to_owned() },
             message_id: message_number(text("message_id").strip_prefix(MESSAGE).unwrap()),
-            event: event_named(text("event_key").rsplit('#').next().unwrap()),
+            event: event_of_key(text("event_key")),
             events: events_in(text("body")),
             is_corrected: !text("body").contains("original"),
             reason: text("reason").to_owned(),
@@ -240,6 +244,14 @@ pub(crate) fn string<'a>(row: &'a Item, name: &str) -> Option<&'a str> {
 
 pub(crate) fn number(row: &Item, name: &str) -> Option<i64> {
     row.get(name)?.as_n().ok()?.parse().ok()
+}
+
+pub(crate) fn is_discard(row: &Item) -> bool {
+    string(row, RECEIPT).is_some_and(|receipt| receipt.contains(r#""discarded":true"#))
+}
+
+fn event_of_key(key: &str) -> usize {
+    event_named(key.rsplit('#').next().unwrap())
 }
 
 fn noted_message(row: &Item) -> Option<u32> {

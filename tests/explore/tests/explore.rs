@@ -1,6 +1,6 @@
 //! The exploration at a small depth. It must find no violation in oncebox, and the mistake of each mutant.
 
-use oncebox_explore::{Bounds, Breach, Cause, Limit, Mutant, Report, explore};
+use oncebox_explore::{Bounds, Breach, Cause, Limit, Meeting, Mutant, Report, explore};
 
 fn run(depth: usize, only: &str, mutant: Option<Mutant>) -> Report {
     explore(&Bounds { depth, faults: 1, only: only.to_owned(), mutant }, |_, _| {})
@@ -73,6 +73,31 @@ fn a_write_without_a_guard_is_found() {
 #[test]
 fn a_route_without_a_guard_is_found() {
     assert_found(Mutant::NoGuards, 2, "requests for e1 and for e2", Breach::NotSerial, &[Cause::Overlap]);
+}
+
+const QUARANTINED_WRITE: &str = "in quarantine and its copy, FIFO queue, Effects";
+const QUARANTINED_CALL: &str = "in quarantine and its copy, FIFO queue, HTTP";
+
+#[test]
+fn a_final_discard_holds_beside_copies_crashes_calls_rollbacks_and_restores() {
+    let [write, call] = [run(3, QUARANTINED_WRITE, None), run(1, QUARANTINED_CALL, None)];
+    assert_clean(&write);
+    assert_clean(&call);
+    assert_eq!(&write.meetings | &call.meetings, Meeting::ALL.into());
+}
+
+#[test]
+fn each_mistake_of_a_final_discard_is_found() {
+    for (mutant, depth, only, breach) in [
+        (Mutant::FinalDiscardWithoutRow, 1, QUARANTINED_CALL, Breach::ActedAfterFinalDiscard),
+        (Mutant::FinalDiscardWithoutCondition, 1, QUARANTINED_WRITE, Breach::HiddenByFinalDiscard),
+        (Mutant::FinalDiscardIgnoresCall, 1, QUARANTINED_CALL, Breach::HiddenByFinalDiscard),
+        (Mutant::FinalDiscardRemovesFirst, 1, QUARANTINED_WRITE, Breach::RemovedByFailedDiscard),
+        // A restore then takes the event for lost, and waits for its redo.
+        (Mutant::FinalDiscardClaimsWrites, 2, QUARANTINED_WRITE, Breach::Unfinished),
+    ] {
+        assert_found(mutant, depth, only, breach, &[Cause::FinalDiscard]);
+    }
 }
 
 #[test]
