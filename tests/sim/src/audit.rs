@@ -58,6 +58,12 @@ pub enum Problem {
     WrongAfterRestore,
     /// A request to a router got neither the response of its one commit, nor the advice to repeat it.
     WrongResponse,
+    /// An effect was committed or a call was sent after a final discard had succeeded.
+    ActedAfterDiscard,
+    /// A final discard has succeeded without reporting an earlier effect or call.
+    HiddenByDiscard,
+    /// A final discard has failed, and its message has left quarantine.
+    RemovedByFailedDiscard,
 }
 
 /// How long it took from the commit of an event to its effect, in milliseconds.
@@ -93,7 +99,7 @@ pub(crate) struct Effect {
 
 impl Problem {
     /// All problems.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 16] = [
         Self::Lost,
         Self::AppliedTwice,
         Self::OutOfOrder,
@@ -107,6 +113,9 @@ impl Problem {
         Self::RepeatedAfterRestore,
         Self::WrongAfterRestore,
         Self::WrongResponse,
+        Self::ActedAfterDiscard,
+        Self::HiddenByDiscard,
+        Self::RemovedByFailedDiscard,
     ];
 
     /// Returns the name in the result of a run.
@@ -126,6 +135,9 @@ impl Problem {
             Self::RepeatedAfterRestore => "repeated_after_restore",
             Self::WrongAfterRestore => "wrong_after_restore",
             Self::WrongResponse => "wrong_responses",
+            Self::ActedAfterDiscard => "acted_after_discard",
+            Self::HiddenByDiscard => "hidden_by_discard",
+            Self::RemovedByFailedDiscard => "removed_by_failed_discard",
         }
     }
 }

@@ -9,6 +9,7 @@
 //! * `network` (DynamoDB), `sns`, `sqs`, `lambda`, `streams` and `provider` (an HTTP API) replace the services.
 //! * `deployments` changes the handlers and the tables while the system runs.
 //! * `restores` puts the tables of a service back to an earlier moment, and follows the documented steps.
+//! * `discards` discards events finally while their copies arrive.
 //! * `timers` schedules, cancels and fires timers, whose index is `due_index`.
 //! * `audit` compares the committed orders with the effects, and `timer_audit` checks the timers. Neither uses the library.
 //! * `oracle` compares generated handlers without conditions with a plain loop.
@@ -20,6 +21,7 @@ mod busy_handlers;
 mod clients;
 mod conflicts;
 mod deployments;
+mod discards;
 mod dry_runs;
 mod due_index;
 mod events;
@@ -57,12 +59,13 @@ mod world;
 
 pub use audit::{Finding, Problem};
 pub use busy_handlers::Writes;
+pub use discards::{Discards, Meeting};
 pub use load::{short_load_figure, write_load_table};
 pub use mutants::Mutant;
 pub use oracle::{Case, Comparison, Outcome};
 pub use outages::write_outage_table;
 pub use plan::{Capacity, Failure, Fault, Plan, Target};
 pub use provider_outages::{OutageCost, provider_outage, write_provider_table};
-pub use run::{Report, explain, restore_desk, run};
+pub use run::{Report, discard_finally, explain, restore_desk, run};
 pub use shrink::shrink;
 pub use topology::{Subscriber, Topic};

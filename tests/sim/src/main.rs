@@ -156,6 +156,7 @@ impl Totals {
         self.count("faults", report.failures);
         self.count("deployments", report.deployments);
         self.count("restores", report.restores);
+        self.count("final_discards", report.final_discards as u64);
         self.count("replayed_responses", report.replayed_responses as u64);
         for problem in Problem::ALL {
             self.count(problem.name(), report.count(problem) as u64);

@@ -55,11 +55,17 @@ pub enum Mutant {
     DeleteTimerFirst,
     /// A restore takes the inbox back too, so that nothing remembers what has left the service.
     NoReceipts,
+    /// A final discard checks the inbox and removes the message, but writes no row.
+    DiscardWithoutRow,
+    /// A final discard reports its preview, although the function has then refused to write.
+    DiscardTrustsPreview,
+    /// A final discard removes the message before the function has written the row.
+    DiscardRemovesFirst,
 }
 
 impl Mutant {
     /// All mutants with a mistake.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 27] = [
         Self::DualWrite,
         Self::CheckThenInsert,
         Self::AcknowledgeFirst,
@@ -84,6 +90,9 @@ impl Mutant {
         Self::NewTimerEachTime,
         Self::DeleteTimerFirst,
         Self::NoReceipts,
+        Self::DiscardWithoutRow,
+        Self::DiscardTrustsPreview,
+        Self::DiscardRemovesFirst,
     ];
 
     /// Returns the name, whether the relay is replaced, and the consumers that are replaced.
@@ -115,6 +124,9 @@ impl Mutant {
             Self::NewTimerEachTime => ("new-timer-each-time", false, &[]),
             Self::DeleteTimerFirst => ("delete-timer-first", false, &[]),
             Self::NoReceipts => ("no-receipts", false, &[]),
+            Self::DiscardWithoutRow => ("discard-without-row", false, &[]),
+            Self::DiscardTrustsPreview => ("discard-trusts-preview", false, &[]),
+            Self::DiscardRemovesFirst => ("discard-removes-first", false, &[]),
         }
     }
 
@@ -132,6 +144,10 @@ impl Mutant {
 
     pub(crate) fn concerns_timers(self) -> bool {
         matches!(self, Self::FireAhead | Self::NewTimerEachTime | Self::DeleteTimerFirst | Self::NoReceipts)
+    }
+
+    pub(crate) fn concerns_discards(self) -> bool {
+        matches!(self, Self::DiscardWithoutRow | Self::DiscardTrustsPreview | Self::DiscardRemovesFirst)
     }
 
     pub(crate) fn replaces_producer(self) -> bool {

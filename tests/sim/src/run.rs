@@ -8,6 +8,7 @@ use tokio::runtime::Builder;
 use tokio::task::{JoinSet, LocalSet, spawn_local};
 
 use crate::audit::{self, Audit, Delay, Finding, Problem};
+use crate::discards::{self, Discards};
 use crate::journal::{Entry, story};
 use crate::mutants::Mutant;
 use crate::plan::Plan;
@@ -19,7 +20,7 @@ use crate::{deployments, functions, lambda, producer, requests, restores, stream
 const MAX_RECOVERY: u64 = 30 * 60;
 
 /// The result of a run.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Report {
     /// A hash of everything that happened.
     pub trace: u64,
@@ -37,6 +38,8 @@ pub struct Report {
     pub deployments: u64,
     /// Restores of one service's tables, without its inbox.
     pub restores: u64,
+    /// Final discards that have succeeded.
+    pub final_discards: usize,
     /// How often the repeating timer of the restored service has fired.
     pub beats: usize,
     /// Repeated requests that a router has answered with their first response.
@@ -82,12 +85,25 @@ pub(crate) fn in_virtual_time<T>(seed: u64, work: impl Future<Output = T>) -> T 
 }
 
 fn simulate(plan: &Plan, mutant: Option<Mutant>, keeps_journal: bool) -> Report {
-    let mut report = simulate_system(plan, mutant, keeps_journal);
+    let only_discards = mutant.is_some_and(Mutant::concerns_discards);
+    let mut report = if only_discards { Report::default() } else { simulate_system(plan, mutant, keeps_journal) };
     if report.restores > 0 && mutant.is_none() {
         report.restores += 1;
         report.findings.extend(restore_desk(plan));
     }
+    if only_discards || (mutant.is_none() && !plan.is_measured()) {
+        let discards = in_virtual_time(plan.seed, discards::simulate(plan, mutant, keeps_journal));
+        report.final_discards = discards.succeeded;
+        report.findings.extend(discards.findings);
+        report.journal.extend(discards.journal);
+    }
     report
+}
+
+/// Runs only the final discards, with the faults of a plan.
+#[must_use]
+pub fn discard_finally(plan: &Plan) -> Discards {
+    in_virtual_time(plan.seed, discards::simulate(plan, None, false))
 }
 
 /// Restores only the service whose redo can differ from its first run, with the faults of a plan.
@@ -144,6 +160,7 @@ fn simulate_system(plan: &Plan, mutant: Option<Mutant>, keeps_journal: bool) -> 
             failures: world.failures.load(Ordering::Relaxed),
             deployments: world.deployments.count(),
             restores: world.restores.count.load(Ordering::Relaxed),
+            final_discards: 0,
             beats: restores::beats::fired(&world).len(),
             replayed_responses: requests::replays(&world),
             findings,

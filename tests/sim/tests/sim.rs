@@ -1,10 +1,11 @@
 //! A bounded part of `make sim`.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
 use oncebox_sim::{
-    Failure, Fault, Finding, Mutant, Plan, Problem, Subscriber, Target, explain, provider_outage, run,
-    short_load_figure,
+    Failure, Fault, Finding, Meeting, Mutant, Plan, Problem, Subscriber, Target, discard_finally, explain,
+    provider_outage, run, short_load_figure,
 };
 
 /// Plans that are small enough for every run of the tests.
@@ -39,7 +40,7 @@ fn every_event_has_its_effect_once_although_single_calls_fail() {
     for plan in plans() {
         let report = run(&plan, None);
         assert!(report.deliveries > 200 && report.deployments > 0 && report.timers_fired > 0);
-        assert!(report.replayed_responses >= 30);
+        assert!(report.replayed_responses >= 30 && report.final_discards > 0);
         assert_eq!(report.restores > 0, plan.seed.is_multiple_of(3));
         assert!(report.findings.is_empty(), "{plan:?}\n{}", explain(&plan, None).join("\n"));
     }
@@ -60,6 +61,17 @@ fn a_restore_that_ends_with_status_0_has_named_every_difference() {
     for plan in plans() {
         assert_eq!(oncebox_sim::restore_desk(&plan), [], "{plan:?}");
     }
+}
+
+#[test]
+fn a_final_discard_holds_beside_copies_crashes_calls_rollbacks_and_restores() {
+    let mut met = BTreeSet::new();
+    for plan in plans() {
+        let discards = discard_finally(&plan);
+        assert!(discards.findings.is_empty(), "{plan:?}\n{}", explain(&plan, None).join("\n"));
+        met.extend(discards.meetings.into_keys());
+    }
+    assert_eq!(met, Meeting::ALL.into());
 }
 
 /// The shop has the faults of billing.
@@ -100,6 +112,9 @@ fn the_mistake_of_every_mutant_is_found() {
             Mutant::NewTimerEachTime => &[Problem::FiredAfterCancel],
             Mutant::DeleteTimerFirst => &[Problem::TimerLost],
             Mutant::NoReceipts => &[Problem::RepeatedAfterRestore],
+            Mutant::DiscardWithoutRow => &[Problem::ActedAfterDiscard],
+            Mutant::DiscardTrustsPreview => &[Problem::HiddenByDiscard],
+            Mutant::DiscardRemovesFirst => &[Problem::RemovedByFailedDiscard],
             _ => &Problem::ALL,
         };
         let is_expected = |finding: &Finding| expected.contains(&finding.problem);

@@ -36,7 +36,7 @@ use shop::{Stock, stock_id};
 const VIEWS: [Subscriber; 5] =
     [Subscriber::Status, Subscriber::Archive, Subscriber::Mail, Subscriber::Balance, Subscriber::Statement];
 /// Longer than an invocation and its late requests.
-const UNTIL_QUIET: Duration = Duration::from_secs(60);
+pub(crate) const UNTIL_QUIET: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(crate) struct Restores {
@@ -138,7 +138,7 @@ async fn deploy<'a>(world: &'a Arc<World>, service: &'a [Subscriber], moment: u6
 }
 
 /// Gives the selected items of a table the values that they had at `moment`.
-async fn roll_back(world: &World, table: &str, key: &str, moment: u64, is_selected: impl Fn(&str) -> bool) {
+pub(crate) async fn roll_back(world: &World, table: &str, key: &str, moment: u64, is_selected: impl Fn(&str) -> bool) {
     let (mut backup, mut changed) = (BTreeMap::<String, Option<Item>>::new(), BTreeSet::new());
     for record in world.tables.stream(table).into_iter().filter(|record| is_selected(string(&record.keys, key))) {
         let id = string(&record.keys, key).to_owned();
