@@ -27,3 +27,6 @@ BEFORE_GUARDS = "4df894d4"
 
 # Its stacks have timers, but their outbox has no parameter for routes.
 BEFORE_ROUTES = "24ee5f33"
+
+# It knows neither the request of a final discard nor the mark in its inbox row.
+BEFORE_FINAL_DISCARDS = "2db6d4cb"

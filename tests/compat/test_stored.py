@@ -3,11 +3,21 @@
 import unittest
 
 from build import HERE, OUT, compile_file, for_each, released, run, today
-from releases import NEWEST, RELEASES
+from releases import BEFORE_FINAL_DISCARDS, NEWEST, RELEASES
 
 BUILT = OUT / "stored"
 # Building a release takes about a minute. One that is left out stores the same format as the one before it.
 COMPARED = [commit for commit in RELEASES if commit == NEWEST or (HERE / "stored" / f"since_{commit}.rs").exists()]
+
+
+def run_beside(commit, program, *dependencies):
+    """Runs the tests of a program with today's libraries. They reach the same program with a release's libraries as `released`."""
+    source, old = HERE / "stored" / f"{program}.rs", released(commit)
+    names = ("aws-sdk-dynamodb", "serde_json", "oncebox", "oncebox-testing", *dependencies)
+    library = compile_file(source, BUILT / f"{program}_with_{commit}" / "libreleased.rlib", {name: old[name] for name in names},
+                           "--crate-name=released", "--crate-type=lib")
+    crates = {name: today()[name] for name in names} | {"released": library}
+    return run(compile_file(source, BUILT / program, crates, "--test", f"-Ldependency={old['oncebox'].parent}"))
 
 
 class Stored(unittest.TestCase):
@@ -36,10 +46,7 @@ class Stored(unittest.TestCase):
         self.assertRegex(run(tests), r"ok\. [1-9]\d* passed")
 
     def test_a_route_moves_from_the_api_of_a_release_to_a_router_and_back(self):
-        program, old = HERE / "stored" / "requests.rs", released("4df894d4")
-        names = ("aws-sdk-dynamodb", "serde_json", "oncebox", "oncebox-testing")
-        api = compile_file(program, BUILT / "libreleased.rlib", {name: old[name] for name in names}, "--crate-name=released",
-                           "--crate-type=lib")
-        crates = {name: today()[name] for name in (*names, "axum")} | {"released": api}
-        tests = compile_file(program, BUILT / "requests", crates, "--test", f"-Ldependency={old['oncebox'].parent}")
-        self.assertRegex(run(tests), r"ok\. 1 passed")
+        self.assertRegex(run_beside("4df894d4", "requests", "axum"), r"ok\. 1 passed")
+
+    def test_a_final_discard_holds_after_a_rollback(self):
+        self.assertRegex(run_beside(BEFORE_FINAL_DISCARDS, "discards", "lambda_runtime", "tokio"), r"ok\. 3 passed")
