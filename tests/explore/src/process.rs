@@ -154,7 +154,9 @@ impl<'a> Processes<'a> {
         } else {
             for fewer in self.run(before, task, faults - 1).iter() {
                 outcomes.push(Rc::clone(fewer));
-                for fault in further_faults(fewer, task).into_iter().filter(|_| fewer.faults.len() == faults - 1) {
+                for fault in
+                    further_faults(self.scenario, fewer, task).into_iter().filter(|_| fewer.faults.len() == faults - 1)
+                {
                     outcomes.push(Rc::new(self.run_with(before, task, fewer, fault)));
                 }
             }
@@ -225,7 +227,7 @@ impl<'a> Processes<'a> {
 }
 
 /// Returns each fault that can follow those of `outcome`.
-fn further_faults(outcome: &Outcome, task: &Task<'_>) -> Faults {
+fn further_faults(scenario: &Scenario, outcome: &Outcome, task: &Task<'_>) -> Faults {
     let mut faults = Faults::new();
     if outcome.response.is_none() {
         return faults;
@@ -241,8 +243,11 @@ fn further_faults(outcome: &Outcome, task: &Task<'_>) -> Faults {
                     .extend(requests.get(at).into_iter().flat_map(|request| request.faults()).map(|fault| (at, fault)));
             }
             Task::DiscardFinally(code, ..) if at < requests.len() => {
-                faults
-                    .extend(discard::faults(*code, requests[at], &outcome.faults).into_iter().map(|fault| (at, fault)));
+                faults.extend(
+                    discard::faults(scenario, *code, requests[at], &outcome.faults)
+                        .into_iter()
+                        .map(|fault| (at, fault)),
+                );
             }
             // The tool can be interrupted, for example after it has sent a message and before it removes the entry.
             Task::Repair(..) if matches!(requests.get(at), Some(Request::Write { .. })) => {

@@ -31,13 +31,13 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
 }
 
 /// Returns the faults that can meet a request of the command. A copy is among them unless `earlier` has one.
-pub(crate) fn faults(code: Code, request: Request, earlier: &[(usize, Fault)]) -> Vec<Fault> {
+pub(crate) fn faults(scenario: &Scenario, code: Code, request: Request, earlier: &[(usize, Fault)]) -> Vec<Fault> {
     let mut faults = match (request, request.uses(QUARANTINE)) {
         (Request::Write { .. }, true) => vec![Fault::Crash],
         (Request::Write { .. }, false) => [request.faults(), vec![Fault::Crash, Fault::ResponseLostOnce]].concat(),
-        (Request::Read(_), false) => request.faults(),
-        // The tool loads the message, or the copy makes its call.
-        (Request::Read(_), true) | (Request::Call { .. }, _) => return Vec::new(),
+        (Request::Read(_), false) if scenario.starts_in_quarantine => request.faults(),
+        // Elsewhere, faults at reads would double the cost of the step. A call is that of the copy.
+        (Request::Read(_) | Request::Call { .. }, _) => return Vec::new(),
     };
     if Rival::among(earlier).is_none() {
         faults.push(Fault::Copy(Rival::Finishes));
