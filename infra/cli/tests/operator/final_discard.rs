@@ -88,6 +88,7 @@ async fn a_plain_discard_never_counts_as_final(stack: &Stack, tool: &Tool<'_>) {
         assert_refused(discard(tool, &[target]), "without a final discard");
     }
 
+    assert_refused(discard(tool, &["replayed"]), "`oncebox replay --event replayed --consumer billing");
     send_copy(tool, "replayed", "billing").await;
     assert!(is_charged(stack, "replayed").await);
     assert_refused(discard(tool, &["replayed"]), "has been applied");
@@ -125,6 +126,11 @@ async fn an_applied_or_edited_message_stays(stack: &Stack, tool: &Tool<'_>) {
     assert_eq!(tool.json(&["quarantine", "edit", "edited", "--attribute", "tenant=a", "--yes"]).0, 0);
     assert_refused(discard(tool, &["edited"]), "was edited");
     assert_eq!(messages(tool), 2);
+
+    reject_order(stack, "third").await;
+    let (status, done) = discard(tool, &["applied", "edited", "third"]);
+    let named = Value::from_iter(done["warnings"].as_object().unwrap().values().cloned());
+    assert_eq!((status, &done["done"], named), (1, &json!(1), json!([["applied"], ["edited"]])), "{done}");
 }
 
 /// Serves a shop whose consumers accept each final discard, unless `script` changes their answer. Returns an event in quarantine.

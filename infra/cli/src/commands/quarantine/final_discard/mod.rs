@@ -40,6 +40,7 @@ struct Discard<'a> {
     system: &'a System,
     operator: &'a dyn Operator,
     consumers: Consumers<'a>,
+    has_several: bool,
     warnings: RefCell<Warnings>,
     /// The partition keys of the events that this command has discarded. Each can have further messages.
     committed: RefCell<BTreeSet<String>>,
@@ -64,7 +65,15 @@ pub(crate) async fn run(
         Done { action: audit::DISCARD, is_final: true, is_dry_run: targets.writing.dry_run, ..Done::default() };
     done.selected = groups.values().sum::<usize>() + selected.missing.len();
     let (warnings, committed) = Default::default();
-    let discard = Discard { aws, system, operator, consumers: Consumers::new(aws, system).await, warnings, committed };
+    let discard = Discard {
+        aws,
+        system,
+        operator,
+        consumers: Consumers::new(aws, system).await,
+        has_several: done.selected > 1,
+        warnings,
+        committed,
+    };
     for (id, places) in selected.missing.iter().zip(removed) {
         done.add(if places.is_empty() {
             Outcome::Failed(selected.not_found(id))
@@ -78,7 +87,10 @@ pub(crate) async fn run(
     if done.open() > 0 && targets.writing.proceed(operator, &question(done.open()))? {
         let user = aws.user().await?;
         let cases = selected.cases()?.zip(is_open).filter_map(|(case, is_open)| is_open.then_some(case));
-        let commit = async |case| Outcome::from(discard.commit(&case, &user).await);
+        let commit = async |case| {
+            let result = discard.commit(&case, &user).await;
+            Outcome::from(result.inspect_err(|failure| discard.name_failure(&case, failure).tell(operator)))
+        };
         run_each(cases, targets.rate, &mut done, commit).await?;
     }
     Ok(Done { warnings: discard.warnings.take(), ..done })
@@ -94,7 +106,9 @@ pub(crate) fn question(messages: usize) -> String {
 impl Discard<'_> {
     /// Returns for each message whether it needs a commit, and adds the outcomes of the others.
     async fn preview_all(&self, selected: &Selected, done: &mut Done) -> Result<Vec<bool>, Failure> {
-        let previews = stream::iter(selected.cases()?).map_ok(async |case| Ok::<_, Failure>(self.preview(&case).await));
+        let previews = stream::iter(selected.cases()?).map_ok(async |case| {
+            Ok::<_, Failure>(self.preview(&case).await.inspect_err(|failure| drop(self.name_failure(&case, failure))))
+        });
         let mut previews = pin!(previews.try_buffered(CONCURRENT_ACTIONS));
         let (progress, mut is_open) = (progress::reading("messages in quarantine"), Vec::new());
         while let Some(preview) = previews.try_next().await? {
@@ -165,6 +179,16 @@ impl Discard<'_> {
             self.warnings.borrow_mut().add(&owner, &warning, id);
         }
         Ok(())
+    }
+
+    /// Adds and returns a warning that names the event, because the errors of several messages are only counted.
+    fn name_failure(&self, case: &Case, failure: &Failure) -> Warnings {
+        let (mut new, error) = (Warnings::default(), failure.to_string());
+        let warning = format!("no final discard, because {}", error.split("; ").next().unwrap_or_default());
+        if self.has_several && self.warnings.borrow_mut().add(&case.owner, &warning, &case.id) {
+            new.add(&case.owner, &warning, &case.id);
+        }
+        new
     }
 
     /// Adds the warnings of a consumer's answer, and returns those that are new.

@@ -11,7 +11,7 @@ use crate::deployment::cases::Case;
 use crate::deployment::reader::Reader;
 use crate::deployment::system::{Function, System};
 use crate::failure::Failure;
-use crate::shell::command;
+use crate::shell::{command, option};
 
 /// Where a message has been in quarantine.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,7 +60,7 @@ pub(super) async fn find(
     Ok(found)
 }
 
-/// Fails unless the event has a final discard in one of these places. Returns the warnings, each with its consumer.
+/// Fails unless the event has a final discard in one of these places, and an inbox row in all. Returns the warnings, each with its consumer.
 pub(super) async fn check_final(
     aws: &Aws,
     system: &System,
@@ -77,8 +77,7 @@ pub(super) async fn check_final(
                 DISCARDED_BEFORE
             }
             Some(_) => *problem.insert("the event has been applied meanwhile, so do not apply it by hand"),
-            None => *problem
-                .insert("the message has left quarantine without a final discard, so a copy can still be applied"),
+            None => return Err(not_final(system, function, &place.key)),
         };
         warnings.push((place.owner, warning.to_owned()));
     }
@@ -89,6 +88,15 @@ pub(super) async fn check_final(
     let problem =
         problem.unwrap_or("the message has left quarantine, and its consumer is not among the selected functions");
     Err(Failure::Failed(format!("{problem}; see what happened with `{}`", command("trace", id, &system.scope))))
+}
+
+fn not_final(system: &System, function: &Function, key: &str) -> Failure {
+    let (who, id) = (function.owner(), key.split_once('#').map_or(key, |(_, id)| id));
+    let options = option("event", id) + &option("consumer", system.unique_name(function)) + &system.scope;
+    Failure::Failed(format!(
+        "the message has left the quarantine of {who} without a final discard, so a copy can still be applied; unless you have \
+         already applied the event by hand, send it again with `oncebox replay{options}`, and use --final if it returns to quarantine"
+    ))
 }
 
 async fn call_warning(aws: &Aws, function: &Function, key: &str) -> Result<Option<String>, Failure> {
