@@ -12,7 +12,7 @@ use crate::deployment::connections::{Broken, Connections, Outbox};
 use crate::deployment::judge::Doubt;
 use crate::deployment::queue::{self, Queue};
 use crate::deployment::system::{Function, System};
-use crate::shell::{option, resume};
+use crate::shell::{command, option};
 use crate::wording::count;
 
 /// SNS and EventBridge keep no history of their subscriptions.
@@ -64,9 +64,13 @@ pub(crate) fn check(doubt: &Doubt) -> String {
             format!("check in the consumer's data whether old code or an earlier inbox has applied it; {CATCH_UP}")
         }
         Doubt::Moved(other) => {
-            format!("if the handler has moved from {other}, nothing is lost, and a replay would double the effect")
+            format!(
+                "if its handler has moved from {other} since then, send nothing, or the effect happens twice; otherwise check your data, and replay a lost event with --event and without --missing"
+            )
         }
-        Doubt::UnknownHandlers(other) => format!("repeat this command when the function of {other} can be invoked"),
+        Doubt::UnknownHandlers(other) => format!(
+            "repeat this command when the function of {other} can be invoked; if no handler has moved, you can instead leave {other} out of the selection"
+        ),
         Doubt::OlderThanQueue => format!("if only the queue is new, run the replay under \"Only if\"; {CATCH_UP}"),
     }
 }
@@ -89,10 +93,10 @@ pub(crate) async fn cautions<'a>(
     for &consumer in consumers.values() {
         let who = system.label(consumer);
         if consumer.is_paused() {
-            let commands = resume(system.unique_name(consumer), consumer.is_restored(), scope);
-            let first = commands.into_iter().next().unwrap_or_default();
-            cautions
-                .push(format!("{who} is paused, so these events can still be in its queue. Resume it first: {first}"));
+            let resume = command("resume", system.unique_name(consumer), scope);
+            let first =
+                if consumer.is_restored() { "First finish its restore, and resume it" } else { "Resume it first" };
+            cautions.push(format!("{who} is paused, so these events can still be in its queue. {first}: {resume}"));
         }
         let letters = dead_letters(aws, connections, consumer).await;
         if letters > 0 {

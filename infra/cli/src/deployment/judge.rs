@@ -31,6 +31,7 @@ use super::invoker::Invoker;
 use super::occupied::Partitions;
 use super::subscriptions::Reach;
 use super::system::{CONCURRENT_REQUESTS, Function, System};
+use crate::failure::Failure;
 
 pub(crate) struct Judge<'a> {
     aws: &'a Aws,
@@ -38,6 +39,8 @@ pub(crate) struct Judge<'a> {
     connections: &'a Connections,
     /// A command that asks about many events has one.
     invoker: Option<&'a Invoker>,
+    /// Whether events are sent because of its judgements.
+    is_for_sending: bool,
     is_queue_recreated: bool,
     /// Those of each function, once a lookup has needed them. The lock lets one batch at a time read the tables.
     beginnings: Mutex<BTreeMap<String, Option<Beginnings>>>,
@@ -65,15 +68,16 @@ impl<'a> Judge<'a> {
             system,
             connections,
             invoker,
+            is_for_sending: false,
             is_queue_recreated: false,
             beginnings: Mutex::default(),
             former_handlers,
         }
     }
 
-    /// Takes the operator's word that only the consumer's queue is new, so that the queue's age is no doubt.
-    pub(crate) fn with_recreated_queue(self, is_queue_recreated: bool) -> Self {
-        Self { is_queue_recreated, ..self }
+    /// Returns the judge of `replay --missing`. With `is_queue_recreated`, the operator has said that only the consumer's queue is new.
+    pub(crate) fn for_sending(self, is_queue_recreated: bool) -> Self {
+        Self { is_for_sending: true, is_queue_recreated, ..self }
     }
 
     /// Judges events of one page. A table that cannot be read is a gap of the answer, and makes its events doubtful.
@@ -134,12 +138,18 @@ impl<'a> Judge<'a> {
         let events = Vec::from_iter(open.iter().map(|one| one.event));
         let doubts = self.former_handlers.doubts(consumer, outbox, &events, partitions).await;
         for Open { event, answer, judgement, .. } in open {
-            match event.key.as_ref().and_then(|key| doubts.get(key)) {
-                None => {}
-                // A role that only reads can ask no consumer. The replay needs a role that can, and judges again.
-                Some(Doubt::UnknownHandlers(_)) if answer.is_unanswered() => {}
-                Some(doubt) => *judgement = Judgement::new(State::Doubtful(doubt.clone()), Some(answer)),
+            let Some(doubt) = event.key.as_ref().and_then(|key| doubts.get(key)) else { continue };
+            if let Doubt::UnknownHandlers(other) = doubt {
+                if self.is_for_sending {
+                    aws.gaps.note::<()>(Err(Failure::Failed(format!(
+                        "events are not sent, because their handler can have moved from {other}"
+                    ))));
+                } else if answer.is_unanswered() {
+                    // A role that only reads can ask no consumer. It still gets the replay printed, which judges again.
+                    continue;
+                }
             }
+            *judgement = Judgement::new(State::Doubtful(doubt.clone()), Some(answer));
         }
     }
 }

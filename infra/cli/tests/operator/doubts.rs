@@ -69,7 +69,9 @@ async fn nothing_is_sent_if_a_move_cannot_be_ruled_out() {
         let aws = account.serve().await;
         let (status, comparison) = aws.ask("reconcile");
         assert!(status != 0 && replays(&comparison).is_empty(), "{comparison}");
-        aws.tell("replay --missing --consumer book --yes");
+        assert_eq!(aws.tell("replay --missing --consumer book --yes").0, 3);
+        aws.account().denied.push("ledger-book/invocations".into());
+        assert_eq!(aws.tell("replay --missing --consumer book --yes").0, 3);
         assert_eq!(aws.account().sent, []);
     }
 }

@@ -74,8 +74,8 @@ impl<'a> Plan<'a> {
     }
 
     fn judge(&self) -> Judge<'_> {
-        Judge::new(self.aws, self.system, self.source.connections, Some(&self.invoker))
-            .with_recreated_queue(self.queue_recreated)
+        let judge = Judge::new(self.aws, self.system, self.source.connections, Some(&self.invoker));
+        if self.only_missing { judge.for_sending(self.queue_recreated) } else { judge }
     }
 
     /// Asks each consumer what it will do with the events.

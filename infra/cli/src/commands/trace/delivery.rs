@@ -133,6 +133,12 @@ impl Delivery<'_> {
         } else {
             step.detail = format!("{}; {check}", step.detail);
         }
+        if step.is_stop() && matches!(doubt, Doubt::Moved(_) | Doubt::OlderThanQueue) {
+            step.next.push(format!(
+                "oncebox reconcile{}   # finds all such events, also of other entities",
+                self.system.scope
+            ));
+        }
         if *doubt == Doubt::OlderThanQueue {
             step.conditional = Some(repair::after_recreated_queue(who, &self.replay(outbox, event)));
             step.replays_to = Some(self.consumer.name.clone());

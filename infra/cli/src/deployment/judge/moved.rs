@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
-use oncebox::operations::StoredEvent;
+use oncebox::operations::{PendingCallError, PendingCalls, StoredEvent};
 use tokio::sync::Mutex;
 
 use super::state::Doubt;
@@ -105,7 +105,7 @@ impl<'a> FormerHandlers<'a> {
         Ok(doubts)
     }
 
-    /// Returns the events that a consumer has applied, or that an operator has discarded there.
+    /// Returns the events that a consumer has applied or made a call for, or that an operator has discarded there.
     ///
     /// A decoder can give an event another type. An inbox row of one of `kept_types` therefore does not count.
     async fn handled<'e>(
@@ -117,12 +117,20 @@ impl<'a> FormerHandlers<'a> {
     ) -> Result<Vec<&'e StoredEvent>, Failure> {
         let keys = Vec::from_iter(events.iter().filter_map(|event| event.key.clone()));
         let (owner, in_inbox) = (other.owner(), occupied::in_inbox(self.aws, other, &keys).await);
+        let in_calls = occupied::in_pending_calls(self.aws, other, &keys).await;
         let is_handled = async |event: &&StoredEvent| -> Result<bool, Failure> {
             let Some(key) = &event.key else { return Ok(false) };
             if in_inbox.contains(&key)
                 && let Some(row) = other.applied(self.aws, key).await?
             {
                 return Ok(!kept_types.contains(&row.event_type));
+            }
+            if let Some(table) = other.setting("PENDING_CALLS_TABLE").filter(|_| in_calls.contains(&key)) {
+                match PendingCalls::new(self.aws.database.clone(), table).find_by_key(owner, key).await {
+                    Ok(_) => return Ok(true),
+                    Err(PendingCallError::NotFound) => {}
+                    Err(error) => return Err(Failure::of(format!("read the pending calls in {table}"))(error)),
+                }
             }
             let Some(table) = other.setting("QUARANTINE_TABLE").filter(|_| partitions.may_have(owner, key)) else {
                 return Ok(false);
@@ -141,7 +149,10 @@ impl<'a> FormerHandlers<'a> {
         }
         let listing = match handlers::list(self.aws, self.invoker, other).await {
             Ok(handlers) => handlers.map_or(Listing::Unsupported, Listing::Of),
-            Err(_) => Listing::Failed,
+            Err(failure) => {
+                self.aws.gaps.add_expected(format!("{} did not list its handlers: {failure}", other.owner()));
+                Listing::Failed
+            }
         };
         listings.insert(other.name.clone(), listing.clone());
         listing
