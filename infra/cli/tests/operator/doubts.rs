@@ -168,3 +168,13 @@ async fn the_events_that_a_filter_refuses_are_counted_and_explained() {
         assert!(told.contains(&format!(r#"{name} refuses it by its filter  {{"type":["Other"]}}"#)), "{told}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumers_only_outbox_must_be_readable_whatever_the_others_read() {
+    let mut account = ledger();
+    account.add_outbox("ledger");
+    account.subscribe(REFUND, &topic("ledger"));
+    account.denied.push("shop-outbox".into());
+    let (status, told) = account.serve().await.tell("reconcile --stack ledger");
+    assert!(status == 3 && told.contains("no outbox that feeds book"), "{told}");
+}

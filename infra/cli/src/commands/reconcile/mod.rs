@@ -148,10 +148,19 @@ impl<'a> Reading<'a> {
         let Some(keep_days) = compared.map(|outbox| outbox.keep_days).max() else {
             return gaps.add("no outbox could be compared".to_owned());
         };
+        let is_compared = |outbox: &&Outbox| comparison.outboxes.contains(&outbox.table);
         let feeding = Vec::from_iter(self.connections.feeding(self.system));
-        if !feeding.is_empty() && !feeding.iter().any(|outbox| comparison.outboxes.contains(&outbox.table)) {
+        if !feeding.is_empty() && !feeding.iter().any(is_compared) {
             return gaps.add("no outbox that feeds the selected consumers could be compared".to_owned());
         }
+        for consumer in self.system.consumers() {
+            let own =
+                || feeding.iter().filter(|outbox| outbox.keep_days > 0 && self.connections.feeds(outbox, consumer));
+            if own().next().is_some() && !own().any(is_compared) {
+                gaps.add(format!("no outbox that feeds {} could be read", self.system.label(consumer)));
+            }
+        }
+
         if let Some(aggregate) = self.read.aggregate.as_ref().filter(|_| self.seen == Seen::Nothing) {
             gaps.add(format!(
                 "{aggregate} has no kept event, so nothing was compared; check its type and id, also for upper and lower \
