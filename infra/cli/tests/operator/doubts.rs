@@ -1,5 +1,6 @@
 //! Events without an inbox row after a change of the system: a moved handler, a new queue, or another filter.
 
+use oncebox_testing::{item, number, text};
 use serde_json::{Value, json};
 
 use crate::support::account::{Account, Change, DAY, Event, HOUR, Served, now, replays, time, topic};
@@ -29,7 +30,16 @@ fn sent_by(aws: &Served, command: &Value) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_events_of_a_moved_handler_are_doubtful() {
-    let moves: [Change; 4] = [
+    let moves: [Change; 5] = [
+        |account| {
+            account.links[1].filter = Some(NO_ORDERS.into());
+            account.tables.remove("ledger-inbox");
+            account.set(REFUND, "PENDING_CALLS_TABLE", "calls");
+            let mut call = item(["content_hash", "lease", "idempotency_key", "provider"].map(|name| (name, text("x"))));
+            call.extend(item(["started_at", "lease_until", "discarded_at"].map(|name| (name, number(1)))));
+            call.insert("pk".into(), text("refund#api#e-1"));
+            account.put("calls", call);
+        },
         |account| account.links[1].filter = Some(NO_ORDERS.into()),
         |account| drop(account.handlers.insert(REFUND.into(), vec!["Other"])),
         |account| drop((account.links.pop(), account.admitted.remove(REFUND))),
