@@ -13,7 +13,7 @@ import os
 import textwrap
 import time
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from tests.changes.manual import command, follow, sample
 from tests.changes.stacks import BOTH, IMPORT, NO_EVENTS, ORDERS, REFUNDS, Consumer, Ledger, Shop
@@ -102,35 +102,35 @@ def assert_scan_lists_only_open_calls(shop):
     assert shop.operator_client("dynamodb").scan(**request)["Items"] == [{"pk": {"S": "billing#shop#open"}}]
 
 
+def choose_moment(shop):
+    """If this machine is too slow to deploy before the moment, the traffic waits for the deployment."""
+    shop.traffic.held_from = now() + TIME_TO_DEPLOY
+    shop.moment = shop.traffic.held_from.isoformat()
+
+
+def deploy_before_moment(shop, **consumers):
+    shop.change(**consumers)
+    shop.traffic.held_from = None
+
+
+def send_earlier_events(shop):
+    time.sleep(max(0, (datetime.fromisoformat(shop.moment) - now()).total_seconds() - 1))
+    with shop.traffic.dense():
+        time.sleep(2)
+    shop.send_retried_refund()
+    shop.replay(*command("Move a handler", shop.moment))
+
+
 def move_handler(shop, last_step, **consumers):
-    """Returns the moment."""
-    moment = now() + TIME_TO_DEPLOY
-
-    def choose_moment():
-        # If this machine is too slow to deploy in time, the traffic waits for it.
-        shop.moment, shop.traffic.held_from = moment.isoformat(), moment
-
-    def deploy():
-        shop.update()
-        shop.traffic.held_from = None
-
-    def send_earlier_events():
-        time.sleep(max(0, (moment - now()).total_seconds() - 1))
-        with shop.traffic.dense():
-            time.sleep(2)
-        shop.send_retried_refund()
-        shop.replay(*command("Move a handler", shop.moment))
-
     steps = {
-        "Choose a moment": choose_moment,
+        "Choose a moment": lambda: choose_moment(shop),
         "`.on(new_handler)`": lambda: shop.consumers.update(consumers),
-        "Deploy both": deploy,
-        "send the earlier events": send_earlier_events,
+        "Deploy both": lambda: deploy_before_moment(shop),
+        "send the earlier events": lambda: send_earlier_events(shop),
         "Reconcile": shop.reconcile,
         "Narrow the filter": lambda: last_step(shop),
     }
-    follow("Move a handler", steps, without=() if last_step else ("Narrow the filter",))
-    return moment
+    follow("Move a handler", steps)
 
 
 @recipe(billing=CHARGES_AND_REFUNDS, refunds=Consumer("charge", NO_EVENTS))
@@ -157,8 +157,13 @@ def merge(shop):
 def widen(shop):
     shop.traffic.send_both()
     shop.settle()
-    moment = move_handler(shop, None, refunds=Consumer("charge new_handler", BOTH))
-    shop.unwanted = lambda event: event.type == REFUNDED and event.time < moment
+    steps = {
+        "Choose a moment": lambda: choose_moment(shop),
+        "Deploy the filter": lambda: deploy_before_moment(shop, refunds=Consumer("charge new_handler", BOTH)),
+        "replay the skipped events": lambda: send_earlier_events(shop),
+    }
+    follow("Widen a filter", steps)
+    shop.unwanted = lambda event: event.type == REFUNDED and event.time < datetime.fromisoformat(shop.moment)
 
 
 @recipe(billing=CHARGES_AND_REFUNDS)
@@ -179,7 +184,8 @@ def rename(shop):
     """Repairs the mistake of renaming the application, which leaves the retried refund in the old queue."""
     shop.send_retried_refund()
     shop.change(billing=replace(CHARGES_AND_REFUNDS, suffix="Renamed"))
-    shop.replay(*command("Rename a consumer", shop.traffic.events[0].time.isoformat()))
+    before_the_oldest = shop.traffic.events[0].time - timedelta(seconds=1)
+    shop.replay(*command("Rename a consumer", before_the_oldest.isoformat()))
 
 
 @recipe(is_fifo=True, has_ledger=True, billing=CHARGES_AND_REFUNDS)
