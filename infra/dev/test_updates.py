@@ -47,6 +47,19 @@ class Deployed(unittest.TestCase):
     def update(self, *edits):
         return stack.update(self.aws, "shop", self.edited(*edits), self.binaries, {})
 
+    def test_a_change_set_can_add_only_an_output(self):
+        client, name = self.aws["cloudformation"], {"StackName": "publisher"}
+        template = "Resources: { Events: { Type: 'AWS::SNS::Topic' } }\n"
+        client.create_stack(**name, TemplateBody=template)
+        client.get_waiter("stack_create_complete").wait(**name, WaiterConfig=stack.WAIT)
+
+        client.create_change_set(**name, ChangeSetName="same", TemplateBody=template)
+        self.assertEqual(client.describe_change_set(**name, ChangeSetName="same")["Status"], "FAILED")
+        client.create_change_set(**name, ChangeSetName="output", TemplateBody=template + "Outputs: { Topic: { Value: !Ref Events } }")
+        client.execute_change_set(**name, ChangeSetName="output")
+        client.get_waiter("stack_update_complete").wait(**name, WaiterConfig=stack.WAIT)
+        self.assertEqual(client.describe_stacks(**name)["Stacks"][0]["Outputs"][0]["OutputKey"], "Topic")
+
     def test_a_cycle_is_refused_with_only_its_members(self):
         with self.assertRaises(ClientError) as raised:
             self.update(("  ChargeOrderFunction:\n", "  ChargeOrderFunction:\n    DependsOn: Publishing\n"))

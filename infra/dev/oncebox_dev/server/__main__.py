@@ -6,6 +6,7 @@ from pathlib import Path
 from ministack.app import main
 
 from . import (
+    change_sets,
     corrections,
     deployments,
     development,
@@ -28,6 +29,7 @@ if __name__ == "__main__":
     resource_settings.install()
     sns_filters.install()
     template_urls.install()
+    change_sets.install()
     if os.environ.get("JOURNAL"):
         development.install()
         wrong_keys.install()
