@@ -50,17 +50,17 @@ async fn ask<'a>(aws: &Aws, consumer: &'a Function) -> Option<(&'a Function, Han
     }
 }
 
-/// Asks a consumer for its handlers. Returns `None` for a release that cannot list them.
+/// Asks a consumer for its handlers. Returns `None` for a function that works, but cannot list them.
 pub(super) async fn list(
     aws: &Aws,
     invoker: Option<&Invoker>,
     consumer: &Function,
 ) -> Result<Option<Handlers>, Failure> {
     let request = json!({"Records": [], "list_handlers": true});
-    // An earlier release answers as it does to an empty batch.
-    let read = |answer: Value| match answer.get("batchItemFailures") {
-        Some(_) => Some(None),
-        None => serde_json::from_value(answer).ok().map(Some),
+    // Earlier releases and other programs answer as they do to an empty batch.
+    let read = |answer: Value| {
+        let has_failed = ["errorType", "errorMessage"].iter().any(|field| answer.get(field).is_some());
+        (!has_failed).then(|| serde_json::from_value(answer).ok())
     };
     dry_run::request_with(aws, invoker, consumer, &request, read).await
 }

@@ -35,7 +35,7 @@ enum Listing {
     Of(Handlers),
     /// An early release lists no handlers, but answers a dry run.
     Unsupported,
-    Failed,
+    Failed(String),
 }
 
 impl<'a> FormerHandlers<'a> {
@@ -97,8 +97,11 @@ impl<'a> FormerHandlers<'a> {
                 let unhandled = Vec::from_iter(unhandled.map(|(event, _)| event));
                 doubts.extend(self.handled(other, &unhandled, partitions, &[]).await?.into_iter().map(moved));
             }
-            Listing::Failed => {
+            Listing::Failed(error) => {
                 let handled = self.handled(other, &received, partitions, &[]).await?;
+                if !handled.is_empty() {
+                    self.aws.gaps.add_expected(format!("{name} did not list its handlers: {error}"));
+                }
                 doubts.extend(handled.into_iter().map(|event| (event, Doubt::UnknownHandlers(name.to_owned()))));
             }
         }
@@ -149,10 +152,7 @@ impl<'a> FormerHandlers<'a> {
         }
         let listing = match handlers::list(self.aws, self.invoker, other).await {
             Ok(handlers) => handlers.map_or(Listing::Unsupported, Listing::Of),
-            Err(failure) => {
-                self.aws.gaps.add_expected(format!("{} did not list its handlers: {failure}", other.owner()));
-                Listing::Failed
-            }
+            Err(failure) => Listing::Failed(failure.to_string()),
         };
         listings.insert(other.name.clone(), listing.clone());
         listing

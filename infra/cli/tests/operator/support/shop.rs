@@ -143,6 +143,10 @@ impl Shop {
             return json!({"dry_run": Value::from_iter(messages.iter().map(verdict))});
         }
 
+        if request["list_handlers"] == true {
+            return json!({"handlers": ["OrderPlaced"], "ignored": [], "has_decoders": false});
+        }
+
         let is_redo = request["redo"].is_array();
         let lost = |(position, message): (usize, &Value)| {
             let order = self.order_in(if is_redo { &message["message"] } else { message })?;
