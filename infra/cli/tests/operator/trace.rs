@@ -61,7 +61,7 @@ async fn an_unpublished_event_without_a_log_line_of_its_own_leads_to_its_cause()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_event_in_a_queue_that_cannot_be_read_is_not_called_lost() {
+async fn an_event_in_a_deleted_queue_gets_no_replay_under_next() {
     let aws = FakeAws::start(2, |call, answer| {
         if call.is("Scan", "outbox") {
             answer.output = page_of([recent("Order#1", "api#placed")]);
@@ -72,7 +72,11 @@ async fn an_event_in_a_queue_that_cannot_be_read_is_not_called_lost() {
     .await;
     let told = aws.text(&["trace", "placed"]);
     assert!(told.contains("oncebox replay --missing --consumer c0 --aggregate 'Order#1'"), "{told}");
-    assert!(told.contains("does not exist or cannot be read") && !told.contains("--consumer c1"), "{told}");
+    let (_, next) = told.split_once("Next:\n").unwrap();
+    assert!(
+        next.starts_with("  c1 is not connected: its queue c1 does not exist") && !next.contains("--consumer c1"),
+        "{told}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
