@@ -147,7 +147,7 @@ async fn a_restore_brings_back_the_writes_names_what_is_lost_and_repeats_nothing
     }
     assert_eq!(named["tables"][0]["backup_at"], from.as_millisecond());
     set_span("order-projection", "").await;
-    assert!(error(&["resume", "billing"]).contains("finish oncebox replay --restore first"));
+    assert!(error(&["resume", "billing"]).contains("finish `oncebox replay --restore` first"));
     assert_eq!(tool.text(&["status"]).matches("replay --restore --dry-run").count(), 1);
 
     let (status, forecast) = tool.json(&["replay", "--restore", "--dry-run"]);

@@ -157,7 +157,8 @@ TIME (UTC)
 2020-09-13 12:26:40.000  │     ├─ c0 written
 2020-09-13 12:26:40.050  │     ├─ relay published
 2020-09-13 12:26:40.100  │     ├─ c0 applied
-                         │     └─ c1 no record  ◀ STOPPED HERE  not applied;";
+                         │     └─ c1 no record  ◀ STOPPED HERE
+                         │          not applied;";
     assert!(told.starts_with(expected) && told.contains("--consumer c1 --aggregate 'Invoice#7'"), "{told}");
     assert!(!told.contains("unrelated") && !told.contains("other"), "{told}");
     assert_eq!(aws.text(&["trace", "Order#order-1"]), told);
