@@ -7,6 +7,7 @@ use oncebox_testing::{item, number, text};
 use oncebox_tests::{Behaviour, ProviderServer, Stack};
 use serde_json::{Value, json};
 
+use crate::support::aws::patient_stack;
 use crate::support::fake::{Answer, Call, FakeAws};
 use crate::support::rows::{create_account, create_stock, quarantined, write};
 use crate::support::shop::{Loss, Shop};
@@ -36,6 +37,7 @@ async fn send_copy(tool: &Tool<'_>, event: &str, consumer: &str) {
 async fn reject_order(stack: &Stack, id: &str) {
     write(stack, "OrderPlaced", id, id).await;
     wait_for_row(stack, id, "billing quarantined").await;
+    stack.wait_for_empty_queue("billing").await;
     create_account(stack, id).await;
 }
 
@@ -47,7 +49,7 @@ async fn is_charged(stack: &Stack, account: &str) -> bool {
 async fn a_final_discard_stops_every_copy_or_leaves_the_message() {
     let mail = ProviderServer::start().unwrap();
     let mail_url = format!("MailUrl={}", mail.url());
-    let stack = Stack::start(&["--parameter", &mail_url, "--parameter", "OutboxKeepDays=7"]).unwrap();
+    let stack = patient_stack(&["--parameter", &mail_url, "--parameter", "OutboxKeepDays=7"]);
     let tool = Tool::new(&stack, "final-discard");
     create_stock(&stack).await;
 
@@ -98,6 +100,7 @@ async fn a_call_is_named_before_the_question(stack: &Stack, tool: &Tool<'_>, mai
     mail.provider.behave([Behaviour::Cut { work: true }]);
     write(stack, "PaymentCaptured", "mailed", "a-1").await;
     wait_for_row(stack, "mailed", "notification quarantined").await;
+    stack.wait_for_empty_queue("notification").await;
 
     let site = Site::open(tool, &["ui", "--allow-writes"]).await;
     let form = "target=mailed&consumer=notification";

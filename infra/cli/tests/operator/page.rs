@@ -11,7 +11,7 @@ use oncebox::time::{Clock, SystemClock};
 use oncebox_testing::{item, number, text};
 use oncebox_tests::{Behaviour, ProviderServer, Stack};
 
-use crate::support::aws::queue_name;
+use crate::support::aws::{patient_stack, queue_name};
 use crate::support::fake::{FakeAws, page_of};
 use crate::support::rows::{create_account, create_stock, put, quarantined, timer, write};
 use crate::support::site::Site;
@@ -24,7 +24,7 @@ const BROWSER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/browser");
 async fn the_page_is_live_and_only_its_own_forms_can_write() {
     let mail = ProviderServer::start().unwrap();
 
-    let stack = Stack::start(&["--parameter", &format!("MailUrl={}", mail.url())]).unwrap();
+    let stack = patient_stack(&["--parameter", &format!("MailUrl={}", mail.url())]);
     let tool = Tool::new(&stack, "page");
     create_stock(&stack).await;
     let site = Site::open(&tool, &["ui", "--allow-writes"]).await;

@@ -11,7 +11,7 @@ use oncebox_tests::{Behaviour, ProviderServer, Stack};
 use serde_json::json;
 
 use crate::calls;
-use crate::support::aws::{aws_config, queue_name, unsubscribe};
+use crate::support::aws::{aws_config, patient_stack, queue_name, unsubscribe};
 use crate::support::rows::{create_account, create_stock, put, quarantined, write};
 use crate::support::tool::{Run, Tool, wait_for};
 
@@ -19,7 +19,7 @@ use crate::support::tool::{Run, Tool, wait_for};
 async fn each_case_is_explained_and_repaired_with_two_commands() {
     let mail = ProviderServer::start().unwrap();
     mail.provider.behave([Behaviour::Cut { work: true }]);
-    let stack = Stack::start(&["--parameter", &format!("MailUrl={}", mail.url())]).unwrap();
+    let stack = patient_stack(&["--parameter", &format!("MailUrl={}", mail.url())]);
     let tool = Tool::new(&stack, "cases");
     create_stock(&stack).await;
     create_account(&stack, "a-1").await;
@@ -146,7 +146,7 @@ async fn each_case_is_explained_and_repaired_with_two_commands() {
 /// These cases share a deployment, which takes longer than any of them. Each one begins with an empty quarantine.
 #[tokio::test(flavor = "multi_thread")]
 async fn unusual_messages_are_repaired_or_refused() {
-    let stack = &Stack::start(&[]).unwrap();
+    let stack = &patient_stack(&[]);
     let tool = &Tool::new(stack, "unusual");
     create_account(stack, "a-1").await;
     for case in [

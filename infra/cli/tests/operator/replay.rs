@@ -13,7 +13,7 @@ use oncebox_testing::{number, text};
 use oncebox_tests::Stack;
 use serde_json::{Value, json};
 
-use crate::support::aws::{queue_name, serve};
+use crate::support::aws::{patient_stack, queue_name, serve};
 use crate::support::rows::{create_account, create_stock, event, number_of, put_all, quarantined, write, write_with};
 use crate::support::tool::{Run, Tool, wait_for};
 
@@ -31,7 +31,7 @@ fn forecast(tool: &Tool<'_>, replay: &[&str]) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replay_does_what_its_dry_run_says() {
-    let stack = Stack::start(&["--parameter", "OutboxKeepDays=7"]).unwrap();
+    let stack = patient_stack(&["--parameter", "OutboxKeepDays=7"]);
     let tool = Tool::new(&stack, "replay");
     create_stock(&stack).await;
     create_account(&stack, "a-1").await;

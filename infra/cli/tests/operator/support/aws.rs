@@ -1,10 +1,24 @@
-//! Changes the deployed system, or replaces one of its services.
+//! Deploys the system, changes it, or replaces one of its services.
 
 use aws_config::{BehaviorVersion, Region, SdkConfig};
 use aws_sdk_dynamodb::config::Credentials;
 use aws_sdk_lambda::types::Environment;
 use axum::Router;
 use oncebox_tests::Stack;
+
+/// Starts the example system with timeouts that outlast a cold start on a busy machine.
+///
+/// With the short ones of `up.py`, a message can be delivered again while it is still processed. That copy would apply an event
+/// as soon as the test has removed the cause of its failure.
+pub(crate) fn patient_stack(arguments: &[&str]) -> Stack {
+    const TIMEOUTS: &[&str] = &[
+        "--parameter=FunctionTimeoutSeconds=10",
+        "--parameter=VisibilityTimeoutSeconds=60",
+        "--parameter=HttpFunctionTimeoutSeconds=10",
+        "--parameter=HttpVisibilityTimeoutSeconds=60",
+    ];
+    Stack::start(&[TIMEOUTS, arguments].concat()).unwrap()
+}
 
 /// Starts a service on a port of its own, and returns its address.
 pub(crate) async fn serve(router: Router) -> String {
