@@ -139,7 +139,7 @@ impl<'a> FormerHandlers<'a> {
                 return Ok(false);
             };
             let actions = audit::find(self.aws, table, &format!("{owner}#{key}")).await?;
-            Ok(actions.iter().any(|action| action.name == "discard"))
+            Ok(actions.iter().any(|action| action.name == audit::DISCARD))
         };
         let found: Vec<bool> = stream::iter(events).map(is_handled).buffered(CONCURRENT_REQUESTS).try_collect().await?;
         Ok(events.iter().zip(found).filter_map(|(&event, is_handled)| is_handled.then_some(event)).collect())

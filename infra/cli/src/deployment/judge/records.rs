@@ -78,7 +78,7 @@ impl Records {
             records.is_quarantined = !entries.map_err(Failure::of(format!("read the quarantine {table}")))?.is_empty();
             // An action is recorded before it removes the message, so this order of reads cannot miss both.
             let actions = audit::find(aws, table, &format!("{owner}#{key}")).await?;
-            records.was_discarded = actions.iter().any(|action| action.name == "discard");
+            records.was_discarded = actions.iter().any(|action| action.name == audit::DISCARD);
             records.was_edited = actions.iter().any(|action| action.name == "edit");
         }
         Ok(records)
