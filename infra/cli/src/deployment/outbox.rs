@@ -123,7 +123,7 @@ impl<'a> Search<'a> {
         if outbox.is_selected {
             self.aws.gaps.note::<()>(Err(Failure::of(format!("read the outbox {}", outbox.table))(error)));
         } else {
-            self.left_out.extend(self.aws.gaps.note_detail(outbox.refusal(error.into())));
+            self.left_out.extend(outbox.note_failure(&self.aws.gaps, error.into()));
         }
     }
 

@@ -180,11 +180,19 @@ async fn the_events_that_a_filter_refuses_are_counted_and_explained() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumers_only_outbox_must_be_readable_whatever_the_others_read() {
-    let mut account = ledger();
-    account.add_outbox("ledger");
-    account.subscribe(REFUND, &topic("ledger"));
-    account.denied.push("shop-outbox".into());
-    let (status, told) = account.serve().await.tell("reconcile --stack ledger");
-    assert!(status == 3 && told.contains("no outbox that feeds book"), "{told}");
+async fn a_denied_outbox_gives_no_answer_although_another_was_compared() {
+    for reader in [BOOK, REFUND] {
+        let mut account = ledger();
+        account.add_outbox("ledger");
+        account.subscribe(reader, &topic("ledger"));
+        account.publish("ledger", &Event::new("e-2", "o-1"));
+        account.apply(reader, "e-2", now());
+        account.denied.push("shop-outbox".into());
+        let aws = account.serve().await;
+        for command in ["reconcile --stack ledger", "trace Order#o-1 --stack ledger"] {
+            let (status, told) = aws.tell(command);
+            assert!(status == 3 && told.contains("kms:Decrypt"), "{command}: {status} {told}");
+        }
+        assert_eq!(aws.tell("trace e-2 --stack ledger").0, 0);
+    }
 }

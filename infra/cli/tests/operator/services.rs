@@ -184,18 +184,18 @@ async fn no_command_reads_the_tables_of_another_stage() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_that_cannot_be_compared_is_named_and_gives_no_answer_if_it_is_the_only_one() {
-    let sources: [(&str, i32, Change); 4] = [
-        ("KeepDays", 3, |account| account.set("shop-relay", "OUTBOX_KEEP_DAYS", "0")),
-        ("kms:Decrypt", 3, |account| account.denied.push("shop-outbox".into())),
-        ("no outbox was found", 0, |account| drop(account.functions.remove("shop-relay"))),
-        ("another account", 0, |account| {
+    let sources: [(&str, [i32; 2], Change); 4] = [
+        ("KeepDays", [0, 3], |account| account.set("shop-relay", "OUTBOX_KEEP_DAYS", "0")),
+        ("kms:Decrypt", [3, 3], |account| account.denied.push("shop-outbox".into())),
+        ("no outbox was found", [0, 0], |account| drop(account.functions.remove("shop-relay"))),
+        ("another account", [0, 0], |account| {
             account.links.pop();
             account.admitted.insert(BOOK.to_owned(), vec!["arn:aws:sns:us-east-1:2:shop".into()]);
         }),
     ];
-    for (remedy, beside_unread_outbox, change) in sources {
+    for (remedy, [beside_read_outbox, beside_unread_outbox], change) in sources {
         for (has_outbox, reads_it, expected) in
-            [(true, true, 0), (true, false, beside_unread_outbox), (false, false, 3)]
+            [(true, true, beside_read_outbox), (true, false, beside_unread_outbox), (false, false, 3)]
         {
             let mut account = connected();
             change(&mut account);

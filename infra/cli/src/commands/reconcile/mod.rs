@@ -83,7 +83,7 @@ pub(crate) async fn run(aws: &Aws, system: &System, events: &Events, limit: usiz
         match reading.compare(outbox, &mut tally).await {
             Ok(()) => note_compared(aws, events, outbox, &mut tally.comparison),
             Err(failure) if outbox.is_selected => return Err(failure),
-            Err(failure) => tally.comparison.left_out.extend(aws.gaps.note_detail(outbox.refusal(failure))),
+            Err(failure) => tally.comparison.left_out.extend(outbox.note_failure(&aws.gaps, failure)),
         }
     }
     reading.explain_nothing(events, &tally.comparison);
@@ -152,13 +152,6 @@ impl<'a> Reading<'a> {
         let feeding = Vec::from_iter(self.connections.feeding(self.system));
         if !feeding.is_empty() && !feeding.iter().any(is_compared) {
             return gaps.add("no outbox that feeds the selected consumers could be compared".to_owned());
-        }
-        for consumer in self.system.consumers() {
-            let own =
-                || feeding.iter().filter(|outbox| outbox.keep_days > 0 && self.connections.feeds(outbox, consumer));
-            if own().next().is_some() && !own().any(is_compared) {
-                gaps.add(format!("no outbox that feeds {} could be read", self.system.label(consumer)));
-            }
         }
 
         if let Some(aggregate) = self.read.aggregate.as_ref().filter(|_| self.seen == Seen::Nothing) {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Connections, Outbox, are_twins};
 use crate::deployment::address::Address;
+use crate::deployment::gaps::Gaps;
 use crate::deployment::queue;
 use crate::deployment::subscriptions::Subscriber;
 use crate::deployment::system::{Function, KEEP_EVENTS, System};
@@ -88,15 +89,14 @@ impl Outbox {
         format!("the outbox {} keeps events for {days}, so earlier ones were not compared", self.table)
     }
 
-    /// Returns what to say if DynamoDB refuses to read an outbox outside the selection. Other failures stay failures.
-    pub(crate) fn refusal(&self, failure: Failure) -> Result<String, Failure> {
-        match failure {
-            Failure::Refused(error) if !self.is_selected => Ok(format!(
-                "the outbox {} was not compared: {error}; you need dynamodb:GetItem, Query and Scan on it, and kms:Decrypt \
-                 if it has its own key",
-                self.table
-            )),
-            other => Err(other),
-        }
+    /// Notes that an outbox outside the selection cannot be read, which can hide a loss. Returns the remedy for a refusal.
+    pub(crate) fn note_failure(&self, gaps: &Gaps, failure: Failure) -> Option<String> {
+        let Failure::Refused(error) = failure else { return gaps.note_detail(Err(failure)) };
+        gaps.add(format!("a lost event of {} would not be found", self.table));
+        Some(format!(
+            "the outbox {} was not compared: {error}; you need dynamodb:GetItem, Query and Scan on it, and kms:Decrypt if \
+             it has its own key",
+            self.table
+        ))
     }
 }
