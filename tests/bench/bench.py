@@ -1,6 +1,6 @@
 """Measures oncebox beside hand-written Rust and Powertools, or beside an earlier version of itself.
 
-    BASE=REF   compares the working tree with the functions of this git commit, branch or tag
+    BASE=REF   compares the working tree with the functions of this git commit, branch or tag, and fails if it is too slow
     QUICK=1    one short round, to see that everything works
     WRITE=1    puts the CPU ratios into docs/performance.md, and the other figures into docs/appendix/test-methods.md
 """
@@ -57,6 +57,8 @@ def main() -> None:
     print(json.dumps({"cpu_ratio_to": reference, "medians": medians, "above_limit": [each._asdict() for each in excesses]}))
     if os.environ.get("WRITE") == "1" and not base:
         write_pages(table, rounds)
+    if base and excesses:
+        sys.exit(1)
 
 
 def contestants(base: str | None) -> dict[str, tuple[Path, dict[str, list]]]:

@@ -12,7 +12,7 @@ import bench
 ROWS = {(kind, batch, variant): f"{kind}, {batch}" + (variant and f", {variant}") for kind, batch, variant in bench.BATCHES}
 
 
-def printed(ratios, base=""):
+def printed(ratios, base="", status=0):
     """Returns the sentences below the table, and the JSON's list. In the rows without a given ratio, oncebox is far below its limit."""
     names = [base, "oncebox"] if base else ["hand-written", "oncebox", "Python"]
 
@@ -26,7 +26,11 @@ def printed(ratios, base=""):
         contextlib.redirect_stderr(io.StringIO()),
         contextlib.redirect_stdout(io.StringIO()) as output,
     ):
-        bench.main()
+        try:
+            ended = bench.main() or 0
+        except SystemExit as stop:
+            ended = stop.code
+    assert ended == status, f"the exit status is {ended}"
     *sentences, last = output.getvalue().rpartition("\n\n")[2].splitlines()
     return sentences, json.loads(last)["above_limit"]
 
@@ -42,7 +46,10 @@ class Limits(unittest.TestCase):
         result = printed({"consumer, 10": 1.4, "consumer, 10, redelivered": 1.7})
         self.assertEqual(result, (["No CPU ratio to hand-written code is above its limit."], []))
 
-    def test_beside_another_commit_every_row_has_the_same_limit(self):
-        sentences, above = printed({"consumer, 10": 1.05, "consumer, 100, one item": 1, "consumer, 10, redelivered": 1.051}, base="main")
+    def test_beside_another_commit_every_row_has_the_same_limit_and_fails_above_it(self):
+        ratios = {"consumer, 10": 1.05, "consumer, 100, one item": 1}
+        self.assertEqual(printed(ratios, base="main")[1], [])
+
+        sentences, above = printed(ratios | {"consumer, 10, redelivered": 1.051}, base="main", status=1)
         self.assertEqual(sentences, ["These CPU ratios to main are above their limits:", "  consumer, 10, redelivered: 1.051 (limit 1.05)"])
         self.assertEqual(above, [{"row": "consumer, 10, redelivered", "ratio": 1.051, "limit": 1.05}])
