@@ -13,6 +13,7 @@ from . import (
     development,
     dynamodb_writes,
     iam,
+    load,
     metrics,
     openapi,
     resource_settings,
@@ -27,6 +28,7 @@ if __name__ == "__main__":
     metrics.install()
     dynamodb_writes.install()
     corrections.install()
+    load.install()
     openapi.install()
     cors.install()
     resource_settings.install()
