@@ -186,7 +186,7 @@ class Dev(Running):
     def test_the_printed_urls_reach_the_function(self):
         urls = re.findall(r"(?:POST|ANY) (http\S+)", self.greeting)
         self.assertEqual([self.post(url) for url in urls], [self.version()] * 3)
-        self.assertRegex(self.greeting, r"ANY http\S+/lambda-url/\S+  # place-order\n")
+        self.assertRegex(self.greeting, r"place-order: ANY http\S+/lambda-url/\S+\n")
 
     def test_a_parameter_outlasts_an_update_and_is_never_printed(self):
         self.save("template.yaml", self.template.replace("NoEcho: true", "AllowedValues: [other]"))

@@ -44,7 +44,7 @@ class Examples(unittest.TestCase):
         for path in ("/orders/o-1", "/orders/{id}", "/{proxy+}", "/"):
             self.assertEqual(words({"Path": "/orders/o-1"}, *others, Route("ANY", "http://api", path))[1], "http://api/orders/o-1")
         self.assertIn("host: h", words({"Path": "/orders"}, Route("POST", "http://api", "/orders", "h")))
-        self.assertEqual(words({"Path": "/orders"}, *others)[:3], ["#", "No", "route"])
+        self.assertEqual(words({"Path": "/orders"}, *others)[:2], ["No", "route"])
 
     def test_an_example_of_another_shape_is_named_with_its_line(self):
         for example in ("text", "{ order_id: o-1 }", "{ Path: orders }"):

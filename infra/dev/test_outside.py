@@ -269,7 +269,7 @@ class Subscriber(Running):
 
     def test_the_service_starts_without_a_finding_and_with_its_address(self):
         self.assertNotRegex(self.greeting, r"template.yaml:\d+")
-        self.assertEqual(len(re.findall(r"ANY http\S+  # show-balance", self.greeting)), self.template.count("AWS::Lambda::Url"))
+        self.assertEqual(len(re.findall(r"show-balance: ANY http", self.greeting)), self.template.count("AWS::Lambda::Url"))
 
     def test_a_wrong_key_for_the_imported_topic_is_named_on_save(self):
         wrong = self.template.replace("EventTypes: OrderPlaced", """FilterPolicy: '{"type": ["OrderPlaced"]}'""")

@@ -187,7 +187,7 @@ class Watched(Running):
         target = gateway.create_integration(ApiId=api, IntegrationType="AWS_PROXY", IntegrationUri=function, PayloadFormatVersion="2.0")
         gateway.create_route(ApiId=api, RouteKey="GET /orders", Target=f"integrations/{target['IntegrationId']}")
         gateway.create_stage(ApiId=api, StageName="$default", AutoDeploy=True)
-        with http.open(re.search(r"GET (\S+)  # Shop", self.printed("# Shop"))[1]) as response:
+        with http.open(re.search(r"Shop: GET (\S+)", self.printed("Shop: GET"))[1]) as response:
             self.assertEqual(response.read(), b"one")
         self.assertFalse((self.folder / ".local/web-function.env").exists())
 

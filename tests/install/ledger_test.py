@@ -40,7 +40,7 @@ def write_script(file, commands):
 
 
 def address(runner, function):
-    return runner.wait_for(rf"(?<=ANY )http\S+(?= +# \S*{function}\n)")
+    return runner.wait_for(rf"(?<={function}: ANY )http\S+(?=\n)")
 
 
 class Laptop(unittest.TestCase):

@@ -27,7 +27,7 @@ def commands(examples: dict[str, Json], endpoint: str, names: Names, routes: lis
             yield f"  curl {shlex.quote(route.base + path)}{host} \\"
             yield "    -H 'content-type: application/json' -H 'idempotency-key: first' \\"
         else:
-            yield f"  # No route takes POST {path}, the example of {function}."
+            yield f"No route takes POST {path}, the example of {function}."
             continue
         yield from f"    -d {shlex.quote(body if isinstance(body, str) else json.dumps(body))}".split("\n")
 

@@ -21,7 +21,8 @@ class Route(NamedTuple):
 
     def __str__(self) -> str:
         host = f" -H 'host: {self.host}'" if self.host else ""
-        return f"{self.method} {self.base}{self.path}{host}" + (f"  # {self.name}" if self.name else "")
+        name = f"{self.name}: " if self.name else ""
+        return f"{name}{self.method} {self.base}{self.path}{host}"
 
 
 def routes(aws: Clients, names: Names) -> Iterator[Route]:
