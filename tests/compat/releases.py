@@ -12,6 +12,7 @@ ALL = (
     "604ab405",
     "2db6d4cb",
     "2a2cfa33",
+    "6acf5c89",
 )
 
 # The first release has another layout, and test_first.py is its own check.

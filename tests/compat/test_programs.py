@@ -30,8 +30,9 @@ class Programs(unittest.TestCase):
     def setUp(self):
         for_each(RELEASES, crates)
 
-    def passes(self, commit, package, tests, crates):
-        self.assertRegex(run(package.compile(tests, built(commit) / package.name / "tests", crates, "--test")), r"ok\. [1-9]\d* passed")
+    def passes(self, commit, package, tests, crates, *arguments):
+        program = package.compile(tests, built(commit) / package.name / "tests", crates, "--test")
+        self.assertRegex(run(program, *arguments), r"ok\. [1-9]\d* passed")
 
     def test_the_functions_compile_and_pass_their_tests(self):
         def check(job):
@@ -51,6 +52,12 @@ class Programs(unittest.TestCase):
 
         for_each(distinct("templates/starter"), check)
 
+    def test_the_catalog_passes_its_tests(self):
+        catalog = Package(sources(NEWEST) / "examples" / "catalog")
+        tests, libraries = catalog.folder / "tests" / "catalog" / "main.rs", catalog.library(built(NEWEST), today())
+        # These compute for minutes, and today's catalog has the same histories.
+        self.passes(NEWEST, catalog, tests, libraries, "--skip=random_histories")
+
     def test_careless_handlers_work_as_in_the_release_before_guards(self) -> None:
         def check(version: str) -> None:
             libraries = today() if version == "today" else released(version)
@@ -61,12 +68,12 @@ class Programs(unittest.TestCase):
 
         for_each((BEFORE_GUARDS, "today"), check)
 
-    def test_the_tool_the_kit_the_simulation_and_the_ticket_shop_compile(self):
+    def test_the_tool_the_kit_the_simulation_the_ticket_shop_and_the_catalog_compile(self):
         def check(job):
             commit, folder = job
             Package(sources(commit) / folder).check(built(commit) / "checked", crates(commit))
 
-        folders = ("infra/cli", "shared/oncebox-testing", "tests/sim", "examples/tickets")
+        folders = ("infra/cli", "shared/oncebox-testing", "tests/sim", "examples/tickets", "examples/catalog")
         for_each([(commit, folder) for folder in folders for commit in distinct(folder)], check)
 
     def test_the_examples_and_the_tests_of_the_library_compile(self):
