@@ -58,7 +58,7 @@ const MAX_BATCH_SIZE = 100;
 export interface ConsumerProps {
   /**
    * The name in `Consumer::new(name, …)`. The keys of the consumer's rows begin with it, and its permissions are limited to
-   * these rows.
+   * these rows. It is permanent, because a new name applies redelivered and replayed events again.
    */
   readonly name: string;
 
@@ -330,8 +330,8 @@ export class Consumer extends Construct {
   }
 
   /**
-   * Allows the handlers to read a business table, and to write to it in transactions. `operations` limit this. Single writes must
-   * be named: `upsert`, `insert` or `change`.
+   * Allows the handlers to get the items of a business table, and to write to it in transactions. `operations` limit this. Single writes must
+   * be named: `upsert`, `insert` or `change`. For Query and Scan, also call `table.grantReadData(consumer.function)`.
    * @example billing.grantEffects(accounts, 'update')
    */
   grantEffects(table: dynamodb.ITable, ...operations: Operation[]): void {

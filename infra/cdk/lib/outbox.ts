@@ -149,7 +149,7 @@ export interface WriteOptions {
 
   /**
    * Allows an API to store idempotency keys in an inbox table, and sets `INBOX_TABLE`. `name` is the API's name in the code, and the
-   * function can write only rows with this name.
+   * function can write only rows with this name. It is permanent, because a new name commits repeated requests again.
    * @default - the function stores no idempotency keys
    */
   readonly idempotentApi?: { readonly name: string; readonly inboxTable: dynamodb.ITable };
@@ -489,7 +489,7 @@ export class Outbox extends Construct {
       encryption: sqs.QueueEncryption.SQS_MANAGED,
       enforceSSL: true,
     });
-    new lambda.EventSourceMapping(this, 'Rows', {
+    const rows = new lambda.EventSourceMapping(this, 'Rows', {
       target: this.relay,
       eventSourceArn: stream,
       // LATEST would skip rows that are written before the first poll.
@@ -499,11 +499,17 @@ export class Outbox extends Construct {
       // Deletes of published rows need no invocation.
       filters: [lambda.FilterCriteria.filter({ eventName: lambda.FilterRule.isEqual('INSERT') })],
       bisectBatchOnError: true,
-      // Both limits end before the stream's 24 hours, so that a failing record cannot block its shard. With a FIFO destination it
-      // has to, because later events would overtake it.
-      ...(!this.destinations().some(isFifo) && { retryAttempts: 50, maxRecordAge: Duration.hours(6) }),
+      // Both limits end before the stream's 24 hours, so that a failing record cannot block its shard.
+      retryAttempts: 50,
+      maxRecordAge: Duration.hours(6),
       onFailure: { bind: () => ({ destination: failures.queueArn }) },
     });
+    if (this.destinations().some(isFifo)) {
+      // Here a failing record has to block its shard, because later events would overtake it. An update can keep a limit that the
+      // template omits, and `Duration` refuses -1.
+      const resource = rows.node.defaultChild as lambda.CfnEventSourceMapping;
+      for (const limit of ['MaximumRetryAttempts', 'MaximumRecordAgeInSeconds']) resource.addPropertyOverride(limit, -1);
+    }
     allow(this.relay, ['sqs:SendMessage'], [failures.queueArn]);
     const gaveUp = 'The relay gave up records of the stream, and the sweeper publishes their events. Run: oncebox status';
     createDeadLetterAlarm(this, alarmTopic, failures, gaveUp);

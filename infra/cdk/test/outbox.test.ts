@@ -168,7 +168,7 @@ test('a producer that publishes directly has the rights of the relay for its own
 });
 
 test('a record for a FIFO destination is retried until the stream forgets it', () => {
-  for (const [fifo, MaximumRetryAttempts, MaximumRecordAgeInSeconds] of [[true, Match.absent(), Match.absent()], [false, 50, 21_600]]) {
+  for (const [fifo, MaximumRetryAttempts, MaximumRecordAgeInSeconds] of [[true, -1, -1], [false, 50, 21_600]]) {
     const stack = new Stack(new App(), 'Shop');
     outbox(stack, { routes: { Order: [new sns.Topic(stack, 'Topic', { fifo: fifo === true })] } });
     const limits = { MaximumRetryAttempts, MaximumRecordAgeInSeconds };
