@@ -124,19 +124,6 @@ class System(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls):
-        try:
-            cls.deploy()
-        except RuntimeError as failure:
-            # On a busy machine, the provider can miss a response and repeat its request. A real conflict happens again.
-            if not re.search("StatusCode: 409|AlreadyExists", str(failure)):
-                raise
-            cls.deploy()
-        cls.resources = cls.terraform.resources()
-        cls.nested = flattened(HERE / "system" / "template.yaml")
-        cls.others = {"terraform": deployed(cls.terraform, cls.created), "cdk": synthesized(cls.terraform.folder)}
-
-    @classmethod
-    def deploy(cls):
         cls.endpoint = cls.enterClassContext(Emulator(LOCAL)).endpoint
         cls.aws = clients(cls.endpoint)
         copied = Path(cls.enterClassContext(tempfile.TemporaryDirectory()), "terraform")
@@ -145,6 +132,9 @@ class System(unittest.TestCase):
             archive.writestr("bootstrap", "")
         cls.terraform = Configuration(folder, cls.endpoint)
         cls.created = cls.terraform.apply()
+        cls.resources = cls.terraform.resources()
+        cls.nested = flattened(HERE / "system" / "template.yaml")
+        cls.others = {"terraform": deployed(cls.terraform, cls.created), "cdk": synthesized(cls.terraform.folder)}
 
     def test_terraform_and_cdk_deploy_what_the_nested_applications_deploy(self):
         for name, template in self.others.items():
@@ -214,10 +204,13 @@ class System(unittest.TestCase):
         self.assertEqual([(each["State"], each["BatchSize"]) for each in mappings], [("Disabled", 5), ("Disabled", 100)])
 
     def test_a_new_name_fails_the_plan_unless_the_protection_is_off(self):
-        renamed = ("-refresh=false", "-var=name=store", "-var=billing=invoices")
+        renamed = ("-refresh=false", "-var=name=store", "-var=billing=invoices", "-var=shipping=parcels")
         found = " ".join(each["detail"] for each in errors(self.terraform.plan(*renamed)))
         self.assertIn("Renaming the system shop to store", found)
         self.assertIn("Renaming the queue shop-billing to store-invoices", found)
+        # Its queue_name keeps the queue.
+        self.assertIn("Renaming the consumer shipping to parcels", found)
+        self.assertNotIn("shop-shipping", found)
 
         unprotected = self.terraform.plan(*renamed, "-var=deletion_protection=false")
         self.assertEqual(errors(unprotected), [])

@@ -15,7 +15,7 @@ from pathlib import Path
 from bootstrap import LOCAL, ROOT
 from oncebox_dev.clients import clients, depth
 from oncebox_dev.emulator import Emulator
-from terraform import FOLDER, Configuration, changes
+from terraform import FOLDER, Configuration, changes, errors
 
 RELEASES = runpy.run_path(str(ROOT / "tests" / "compat" / "releases.py"))
 
@@ -53,3 +53,7 @@ class Upgrade(unittest.TestCase):
         applied = changes(terraform.apply())
         self.assertEqual((set(applied.values()), applied["module.billing.aws_sqs_queue.fifo[0]"]), ({"create", "update"}, "create"))
         self.assertEqual(depth(aws, queue), 1)
+
+        system.write_text(system.read_text().replace('module "billing" {', 'module "billing" {\n  queue_name = "shop-billing"'))
+        [refusal] = errors(terraform.plan("-refresh=false", "-var=billing=invoices"))
+        self.assertIn("Renaming the consumer billing to invoices", refusal["detail"])

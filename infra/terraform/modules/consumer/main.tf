@@ -60,6 +60,21 @@ resource "terraform_data" "queue_name" {
   }
 }
 
+# With `queue_name`, a new name keeps the queue. This is a second resource, because released states have only the queue's name in the first.
+resource "terraform_data" "consumer_name" {
+  count = var.shared.deletion_protection ? 1 : 0
+  input = var.name
+
+  lifecycle {
+    ignore_changes = [input]
+
+    postcondition {
+      condition     = self.input == var.name
+      error_message = "Renaming the consumer ${self.input} to ${var.name} would apply redelivered and replayed events again, because the keys of its inbox rows begin with its name. Keep the name. If the consumer has never applied an event, apply deletion_protection = false first."
+    }
+  }
+}
+
 resource "aws_sqs_queue" "this" {
   name                       = local.queue_name
   visibility_timeout_seconds = var.visibility_timeout_seconds

@@ -1,5 +1,5 @@
 variable "name" {
-  description = "The consumer's name, as in the code. The function can write only inbox rows with this name."
+  description = "The consumer's name, as in the code. It is permanent, because a new name applies redelivered and replayed events again. The function can write only inbox rows with this name."
   type        = string
 
   validation {

@@ -1,5 +1,5 @@
 variable "name" {
-  description = "The source of the function's events, and the name of its API in the code if it is `idempotent`."
+  description = "The source of the function's events. With `idempotent`, it must be the name in `env.router`, and is permanent, because a new name commits repeated requests again."
   type        = string
 
   validation {
@@ -47,7 +47,7 @@ variable "timers" {
 }
 
 variable "idempotent" {
-  description = "Whether it is an API that stores idempotency keys in the inbox."
+  description = "Whether it is an API that stores idempotency keys in the inbox. `env.router` does not start without this."
   type        = bool
   default     = false
 }

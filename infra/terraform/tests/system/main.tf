@@ -13,6 +13,12 @@ variable "billing" {
   default     = "billing"
 }
 
+variable "shipping" {
+  description = "The name of the second consumer, whose queue has a fixed name."
+  type        = string
+  default     = "shipping"
+}
+
 variable "is_updated" {
   description = "Whether the producer has a new version, with an event type that billing needs."
   type        = bool
@@ -105,7 +111,7 @@ module "billing" {
 
 module "shipping" {
   source   = "../../modules/consumer"
-  name     = "shipping"
+  name     = var.shipping
   function = aws_lambda_function.shipping
   shared   = module.outbox.shared
   outbox   = module.outbox.table
@@ -117,6 +123,7 @@ module "shipping" {
   sender_buckets = ["arn:aws:s3:::labels"]
   sender_topics  = ["arn:aws:sns:us-east-1:000000000000:customs"]
 
+  queue_name                 = "shop-shipping"
   delay_seconds              = 60
   batch_size                 = 50
   batching_window_seconds    = 2
