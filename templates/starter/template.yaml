@@ -86,6 +86,7 @@ Resources:
     Properties:
       Location: oncebox/consumer.yaml
       Parameters:
+        # This name is permanent, because the keys of the consumer's inbox rows begin with it.
         Name: charge-order
         EventTypes: OrderPlaced
         Function: !Ref ChargeOrderFunction

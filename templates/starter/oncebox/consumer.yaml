@@ -4,7 +4,9 @@ Description: oncebox - makes a function a consumer, with its queues, subscriptio
 Parameters:
   Name:
     Type: String
-    Description: The consumer's name, as in the code and in CONSUMER_NAME. The function can write only inbox rows with this name.
+    Description: >-
+      The consumer's name, as in the code and in CONSUMER_NAME. The function can write only inbox rows with this name.
+      It is permanent, because a new name applies redelivered and replayed events again.
     AllowedPattern: '[^#*?$]+'
     ConstraintDescription: 'must not be empty or contain #, *, ? or $'
   EventTypes: { Type: CommaDelimitedList, Default: '', Description: 'Such as "OrderPlaced, OrderShipped". The default is every type.' }

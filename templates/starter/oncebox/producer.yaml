@@ -5,7 +5,9 @@ Parameters:
   Emits: { Type: CommaDelimitedList, Description: 'The aggregate types of its events, such as "Order, Shipment". It can write no others.' }
   IdempotentApi:
     Type: String
-    Description: The name of the router in the code, which stores idempotency keys. The function can write only inbox rows with this name.
+    Description: >-
+      The name of the router in the code, which stores idempotency keys. The function can write only inbox rows with this name.
+      It is permanent, because a new name commits repeated requests again.
     Default: ''
     AllowedPattern: '[^#*?$]*'
     ConstraintDescription: 'must not contain #, *, ? or $'

@@ -20,7 +20,7 @@ pub struct OrderPlaced {
 }
 oncebox::event!(OrderPlaced = "OrderPlaced", aggregate "Order", id order_id);
 
-/// Wires the API. Its name is part of every idempotency key, so do not change it later.
+/// Wires the API. Its name is permanent: under a new name, a repeated request commits again.
 pub fn producer(env: &Env) -> impl Function {
     let routes = Router::new()
         .route("/orders", post(place))
@@ -86,7 +86,7 @@ async fn list(
     Ok(Json(reads.page(list).await?))
 }
 
-/// Wires the consumer. Its name is part of every inbox key, so do not change it later.
+/// Wires the consumer. Its name is permanent: under a new name, a replay applies old events again.
 pub fn consumer(env: &Env) -> impl Function {
     let accounts = env.table("ACCOUNTS_TABLE", ["account_id"]);
     env.consumer("charge-order", accounts).on(charge)
