@@ -117,6 +117,14 @@ impl Screen {
         }
     }
 
+    /// Returns what a terminal of this width shows.
+    #[cfg(test)]
+    pub(crate) fn shown(&self, width: u16) -> String {
+        let mut out = Vec::new();
+        self.write(&mut out, Layout { width: Some(width) }).unwrap();
+        String::from_utf8(out).unwrap()
+    }
+
     fn write(&self, out: &mut impl Write, layout: Layout) -> io::Result<()> {
         for (index, block) in self.0.iter().enumerate() {
             if index > 0 && !matches!(block, Block::Line(_) | Block::Branch { .. } | Block::AllClear(_)) {

@@ -37,3 +37,4 @@ mod status;
 mod support;
 mod timers;
 mod trace;
+mod unrecorded;

@@ -14,6 +14,8 @@ mod remedy;
 mod search;
 mod stored;
 pub(crate) mod story;
+#[cfg(test)]
+mod tests;
 mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
