@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::routing::get;
 use axum::{Json, Router};
 use oncebox::{decode, prelude::*};
-use oncebox_testing::{Given, HttpRequest, SqsMessage, Subscription};
+use oncebox_testing::{Given, HttpRequest, SqsMessage, Subscription, System};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -92,9 +92,37 @@ fn a_fetch_that_was_overtaken_is_repeated() {
     }
 }
 
+#[test]
+fn a_fetch_takes_an_untidy_webhook_and_keeps_the_items_other_attributes() {
+    let billing = Billing(Arc::new(Mutex::new([Some("")].into())));
+    let given = Given::new().strict().table("subscriptions", ["id"]);
+    let given = given.put("subscriptions", json!({ "id": "s-1", "status": null, "rate": 0.1 }));
+    let system = given
+        .system()
+        .function(move |env| subscriptions(env, billing.clone()), Subscription::none());
+    system.seeds([0]).run(|run| {
+        let time = run.kit().database().now().as_second() as f64 - 0.5;
+        let data = json!({ "object": { "id": "s-1", "customer": null, "metadata": { "note": "" } } });
+        let webhook = json!({ "id": "e-1", "type": "subscription.updated", "created": time, "data": data });
+        run.send("subscriptions", SqsMessage::body(webhook.to_string()));
+        run.settle();
+        assert_eq!(
+            run.items("subscriptions"),
+            [json!({ "id": "s-1", "status": "", "rate": 0.1, "fetches": 1 })]
+        );
+    });
+}
+
 #[derive(Deserialize)]
 struct Order {
-    customer_id: String,
+    status: Option<String>,
+    customer_id: Option<String>,
+}
+
+impl Order {
+    fn is_deleted(&self) -> bool {
+        self.status.is_none()
+    }
 }
 
 #[derive(Deserialize)]
@@ -107,31 +135,52 @@ async fn show(
     State((orders, customers)): State<(Table, Table)>,
     Path(id): Path<String>,
 ) -> Result<Json<Value>, ApiError> {
-    let order: Order = reads.get_item(&orders, &id).await?.ok_or(ApiError::new(404, "no such order"))?;
-    // The customer can be deleted, or its first event can still be on its way.
-    let customer: Option<Customer> = reads.get_item(&customers, &order.customer_id).await?;
+    let order: Option<Order> = reads.get_item(&orders, &id).await?;
+    let order = order.filter(|order| !order.is_deleted()).ok_or(ApiError::new(404, "no such order"))?;
+    // The customer can be a guest or deleted, or its first event can still be on its way.
+    let customer: Option<Customer> = match order.customer_id.filter(|id| !id.is_empty()) {
+        Some(customer_id) => reads.get_item(&customers, customer_id).await?,
+        None => None,
+    };
     Ok(Json(json!({ "id": id, "customer": customer.and_then(|customer| customer.name) })))
 }
 
-#[test]
-fn an_order_shows_its_customers_current_name() {
-    let api = |env: &'static Env| {
-        let tables = (env.table("ORDERS_TABLE", ["id"]), env.table("CUSTOMERS_TABLE", ["id"]));
-        env.read_only_router(Router::new().route("/{id}", get(show)).with_state(tables))
-    };
+fn api(env: &Env) -> impl Function {
+    let tables = (env.table("ORDERS_TABLE", ["id"]), env.table("CUSTOMERS_TABLE", ["id"]));
+    env.read_only_router(Router::new().route("/{id}", get(show)).with_state(tables))
+}
+
+fn with_order(order: Value) -> System {
     let given = Given::new().strict().table("orders", ["id"]).table("customers", ["id"]);
-    given
-        .put("orders", json!({ "id": "o-1", "customer_id": "c-1" }))
-        .system()
-        .seeds([0])
-        .run(|run| {
-            for (id, name, shown) in
-                [("other", "Bob", None), ("c-1", "Ann", Some("Ann")), ("c-1", "Anna", Some("Anna"))]
-            {
-                let customer = oncebox::dynamodb::to_item(&json!({ "id": id, "name": name })).unwrap();
-                run.kit().memory().put_item("customers", customer);
-                let order: Value = run.request(api, HttpRequest::get("/o-1")).json().unwrap();
-                assert_eq!(order["customer"].as_str(), shown);
-            }
-        });
+    given.put("orders", order).system().seeds([0])
+}
+
+#[test]
+fn an_order_shows_the_current_holder_of_its_customers_id() {
+    with_order(json!({ "id": "o-1", "status": "paid", "customer_id": "c-1" })).run(|run| {
+        for (customer, shown) in [
+            (json!({ "id": "other", "name": "Bob" }), None),
+            (json!({ "id": "c-1", "name": "Ann" }), Some("Ann")),
+            (json!({ "id": "c-1", "name": "Anna" }), Some("Anna")),
+            (json!({ "id": "c-1", "version": 3 }), None),
+            (json!({ "id": "c-1", "name": "Carl" }), Some("Carl")),
+        ] {
+            run.kit().memory().put_value("customers", customer);
+            let order: Value = run.request(api, HttpRequest::get("/o-1")).json().unwrap();
+            assert_eq!(order, json!({ "id": "o-1", "customer": shown }));
+        }
+    });
+}
+
+#[test]
+fn a_guests_order_is_shown_and_a_deleted_order_is_not() {
+    for (order, status) in [
+        (json!({ "id": "o-1", "status": "paid" }), 200),
+        (json!({ "id": "o-1", "status": "paid", "customer_id": null }), 200),
+        (json!({ "id": "o-1", "status": "paid", "customer_id": "" }), 200),
+        (json!({ "id": "o-1", "version": 2 }), 404),
+        (json!({ "id": "o-1", "version": 2, "customer_id": "c-1" }), 404),
+    ] {
+        with_order(order).run(|run| assert_eq!(run.request(api, HttpRequest::get("/o-1")).status(), status));
+    }
 }

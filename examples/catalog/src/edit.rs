@@ -4,14 +4,17 @@ use axum::extract::{Path, State};
 use axum::routing::put;
 use axum::{Json, Router};
 use oncebox::prelude::*;
+use std::collections::BTreeSet;
 
-/// The longest SKU, name or category, in bytes.
+/// The longest SKU, name, category or tag, in bytes.
 const MAX_TEXT: usize = 200;
+const MAX_TAGS: usize = 50;
 
 #[derive(Clone, serde::Deserialize)]
 struct Details {
     name: String,
     category: Option<String>,
+    tags: Option<BTreeSet<String>>,
 }
 
 /// `PUT /products/{sku}` creates or replaces a product, and `DELETE` deletes it.
@@ -29,12 +32,15 @@ async fn save(
 ) -> axum::response::Response {
     let decide = async |reads: Reads| {
         check(&sku, &details)?;
-        let old: Product = reads.get_item(&products, &sku).await?.unwrap_or_default();
+        let Some(old) = Product::read(&sku, &reads, &products).await? else {
+            return Err(ApiError::new(409, "this key is in use; choose another SKU"));
+        };
         let new = Product {
             sku,
             version: old.version + 1,
             name: Some(details.name),
             category: details.category,
+            tags: details.tags.unwrap_or_default(),
         };
         Ok((publish(new.clone(), &products), Json(new)))
     };
@@ -47,15 +53,11 @@ async fn delete(
     Path(sku): Path<String>,
 ) -> axum::response::Response {
     let decide = async |reads: Reads| {
-        let old: Product = reads.get_item(&products, &sku).await?.unwrap_or_default();
-        if old.is_deleted() {
+        let old = Product::read(&sku, &reads, &products).await?;
+        let Some(old) = old.filter(|old| !old.is_deleted()) else {
             return Err(ApiError::new(404, "there is no such product"));
-        }
-        let tombstone = Product {
-            sku,
-            version: old.version + 1,
-            ..Product::default()
         };
+        let tombstone = Product::tombstone(&sku, old.version + 1);
         Ok((publish(tombstone, &products), ()))
     };
     commit.run(decide).await
@@ -72,6 +74,11 @@ fn check(sku: &str, details: &Details) -> Result<(), ApiError> {
     let fits = |text: &str| (1..=MAX_TEXT).contains(&text.len());
     if !(fits(sku) && fits(&details.name) && details.category.as_deref().is_none_or(fits)) {
         let problem = format!("SKU, name and category must each have 1 to {MAX_TEXT} bytes");
+        return Err(ApiError::new(400, problem));
+    }
+    let mut tags = details.tags.iter().flatten();
+    if tags.clone().count() > MAX_TAGS || !tags.all(|tag| fits(tag)) {
+        let problem = format!("a product can have {MAX_TAGS} tags, each of 1 to {MAX_TEXT} bytes");
         return Err(ApiError::new(400, problem));
     }
     if sku.starts_with('.') || sku.contains('/') || sku.contains(char::is_control) {

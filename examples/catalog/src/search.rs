@@ -18,24 +18,33 @@ async fn send<E: Event>(
     event: Message<E>,
     reads: Reads,
     products: Table,
-) -> Result<HttpCall, HandlerError> {
-    let sku = E::aggregate_id(&event).into_owned();
-    let request = match document(&sku, &reads, &products).await? {
-        Some(document) => Request::new(Method::PUT, "/products").json(&document)?,
+) -> Result<Option<HttpCall>, HandlerError> {
+    let Some(row) = Product::read(&E::aggregate_id(&event), &reads, &products).await? else {
+        return Ok(None);
+    };
+    let document = (!row.is_deleted()).then(|| document(&row));
+    let request = match &document {
+        Some(document) => Request::new(Method::PUT, "/products").json(document)?,
         None => Request::new(Method::DELETE, "/products"),
     };
-    let call = HttpCall::not_idempotent(request.segment(&sku), OnUnknown::SendAgain)
+    let call = HttpCall::not_idempotent(request.segment(&row.sku), OnUnknown::SendAgain)
         .operation("sync")
         .not_executed_status([423]) // another call has locked the document
         .accept_status([404])
         .check_response(refuse_failed_put);
-    Ok(call.then(move |response, reads| compare(sku.clone(), response, reads, products.clone())))
+    Ok(Some(call.then(move |response, reads| {
+        // A retry can send the stored request of an older row.
+        let was_sent = serde_json::from_slice(response.request_body()).ok() == document;
+        compare(row.clone(), was_sent, reads, products.clone())
+    })))
 }
 
-/// Returns what the index should have now.
-async fn document(sku: &str, reads: &Reads, table: &Table) -> Result<Option<Value>, HandlerError> {
-    let row: Product = reads.get_item(table, sku).await?.unwrap_or_default();
-    Ok((!row.is_deleted()).then(|| json!({ "name": row.name, "category": row.category })))
+fn document(row: &Product) -> Value {
+    let mut document = json!({ "name": row.name, "category": row.category });
+    if !row.tags.is_empty() {
+        document["tags"] = json!(row.tags);
+    }
+    document
 }
 
 /// Status 404 is a success only for a DELETE, which has no body.
@@ -46,15 +55,15 @@ fn refuse_failed_put(response: &Response) -> Result<(), CallError> {
     Ok(())
 }
 
-/// Sends the row once more if it differs from what the index has just received.
+/// Sends the product once more, unless the index has just received its current row.
 async fn compare(
-    sku: String,
-    response: Response,
+    row: Product,
+    was_sent: bool,
     reads: Reads,
     products: Table,
 ) -> Result<Effects, HandlerError> {
-    let sent: Option<Value> = serde_json::from_slice(response.request_body()).ok();
-    if sent == document(&sku, &reads, &products).await? {
+    let sku = row.sku.clone();
+    if was_sent && Product::read(&sku, &reads, &products).await? == Some(row) {
         return Ok(Effects::new());
     }
     Ok(Effects::new().schedule("resend", Duration::from_secs(5), DocumentOutdated { sku }))

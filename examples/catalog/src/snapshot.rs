@@ -3,11 +3,11 @@ use crate::product::Product;
 use oncebox::prelude::*;
 use serde::{Deserialize, Serialize};
 
-/// A page's events must fit into one transaction.
+/// A page's events must fit into one transaction, so large rows need a smaller page.
 const ROWS_PER_PAGE: usize = 50;
 const PAGES_PER_INVOCATION: usize = 4;
 
-/// The answer of one invocation, and the input of the next. The last answer has no `after`.
+/// The answer of one invocation, and the input of the next. The last answer has `"after": null`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Progress {
@@ -15,7 +15,7 @@ struct Progress {
     rows: usize,
 }
 
-/// Emits the next rows of the publisher's table, including tombstones.
+/// Emits the next products of the publisher's table, including tombstones.
 pub fn snapshot(env: &Env) -> impl Function {
     env.producer(env.table("PRODUCTS_TABLE", ["sku"]), scan)
 }
@@ -24,11 +24,14 @@ async fn scan(mut progress: Progress, outbox: Outbox, products: Table) -> Result
     for _ in 0..PAGES_PER_INVOCATION {
         let emit_page = async |reads: Reads| {
             let rest = products.scan().after(progress.after.as_ref());
-            let page = reads.page::<Product>(rest.limit(ROWS_PER_PAGE)).await?;
-            let (after, rows) = (page.next, progress.rows + page.items.len());
+            let page = reads.page(rest.limit(ROWS_PER_PAGE)).await?;
+            let (after, mut rows) = (page.next, progress.rows);
             let mut transaction = Transaction::new();
-            for product in page.items {
-                transaction = transaction.emit(ProductSnapshot { product });
+            for row in page.items {
+                if let Some(product) = Product::from_row(row)? {
+                    transaction = transaction.emit(ProductSnapshot { product });
+                    rows += 1;
+                }
             }
             Ok::<_, Error>((transaction, Progress { after, rows }))
         };

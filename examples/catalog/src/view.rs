@@ -22,15 +22,25 @@ pub fn view(env: &Env) -> impl Function {
     // The name is a setting, so that the same binary can fill new tables as a new consumer.
     let name = env.setting_or("CONSUMER_NAME", "view".to_owned());
     let changed = async |event: Message<ProductChanged>, reads: Reads, view: View| {
-        copy(&event.product, reads, view).await
+        copy(tidy(&event.product), reads, view).await
     };
     let scanned = async |event: Message<ProductSnapshot>, reads: Reads, view: View| {
-        copy(&event.product, reads, view).await
+        copy(tidy(&event.product), reads, view).await
     };
     env.consumer(&name, View::new(env)).on(changed).on(scanned)
 }
 
-async fn copy(new: &Product, reads: Reads, view: View) -> Result<Effects, HandlerError> {
+/// Returns the view's item. A deleted row can still have a category, and a key cannot be empty.
+fn tidy(row: &Product) -> Product {
+    if row.is_deleted() {
+        return Product::tombstone(&row.sku, row.version);
+    }
+    let mut item = row.clone();
+    item.category.take_if(|category| category.is_empty());
+    item
+}
+
+async fn copy(new: Product, reads: Reads, view: View) -> Result<Effects, HandlerError> {
     let View { items, counts } = view;
     let old: Product = reads.get_item(&items, &new.sku).await?.unwrap_or_default();
     // An equal version is written again, so that a snapshot repairs a wrong item.

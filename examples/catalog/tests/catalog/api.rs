@@ -1,4 +1,4 @@
-use crate::{delete, save, system, tables};
+use crate::{delete, edit, save, system, tables};
 use catalog::events::ProductChanged;
 use oncebox::http::Response;
 use oncebox_testing::{HttpRequest, Run};
@@ -33,16 +33,22 @@ fn a_category_lists_and_counts_only_its_products() {
 
 #[test]
 fn concurrent_changes_get_different_versions() {
-    let rename = |name| {
+    let tag = |tag| {
         let request = HttpRequest::new("PUT", "/products/rake");
-        request.json(json!({ "name": name })).key(name)
+        request
+            .json(json!({ "name": "Rake", "tags": [tag] }))
+            .key(tag)
     };
-    system(tables()).seeds([1]).run(|run| {
-        run.requests_at_once(catalog::edit, ["A", "B", "C"].map(rename));
-        let events = run.events::<ProductChanged>();
-        let versions: Vec<_> = events.iter().map(|event| event.product.version).collect();
-        assert_eq!(versions, [1, 2, 3]);
-    });
+    // The requests only add attributes to this row.
+    let without_version = json!({ "sku": "rake", "name": "Rake" });
+    for given in [tables(), tables().put("products", without_version)] {
+        system(given).seeds([1]).run(|run| {
+            run.requests_at_once(catalog::edit, ["A", "B", "C"].map(tag));
+            let events = run.events::<ProductChanged>();
+            let versions: Vec<_> = events.iter().map(|event| event.product.version).collect();
+            assert_eq!(versions, [1, 2, 3]);
+        });
+    }
 }
 
 #[test]
@@ -52,6 +58,12 @@ fn a_product_that_a_copy_could_not_store_is_refused() {
         assert_eq!(save(run, "rake", &"x".repeat(201), None), 400);
         assert_eq!(save(run, "a%09b", "Rake", None), 400);
         assert_eq!(save(run, ".rake", "Rake", None), 400);
+        let many: Vec<_> = (0..51).map(|n| n.to_string()).collect();
+        for tags in [vec![String::new()], vec!["x".repeat(201)], many] {
+            let request = HttpRequest::new("PUT", "/products/rake");
+            let details = json!({ "name": "Rake", "tags": tags });
+            assert_eq!(edit(run, request.json(details)), 400);
+        }
         assert_eq!(delete(run, "rake"), 404);
         assert!(run.items("products").is_empty());
     });

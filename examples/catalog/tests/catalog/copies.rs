@@ -1,12 +1,12 @@
 //! View, counts and search index end equal to the publisher's table.
 
 use crate::search_index::{Failure, SearchIndex};
-use crate::{delete, save, snapshot, system, tables};
+use crate::{delete, save, snapshot, system, tables, tags, with_other_rows};
 use catalog::events::DocumentOutdated;
 use oncebox::http::Response;
 use oncebox_testing::{Given, Run};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const FAILURES: [Failure; 4] = [
@@ -20,21 +20,35 @@ fn text(value: &Value) -> String {
     value.as_str().unwrap().to_owned()
 }
 
-/// Returns what clients can see of a table, which leaves out versions and tombstones.
-fn documents(run: &Run, table: &str) -> BTreeMap<String, Value> {
-    let document = |row: &Value| json!({ "name": row["name"], "category": row["category"] });
-    let rows = run.items(table);
+/// Returns what clients can see of these rows, which leaves out versions and tombstones.
+fn documents(rows: Vec<Value>) -> BTreeMap<String, Value> {
+    let document = |row: &Value| {
+        let mut document = json!({ "name": row["name"], "category": row["category"] });
+        if let Some(tags) = row["tags"].as_array() {
+            document["tags"] = json!(BTreeSet::from_iter(tags.iter().map(text)));
+        }
+        document
+    };
     let rows = rows.iter().filter(|row| !row["name"].is_null());
     rows.map(|row| (text(&row["sku"]), document(row))).collect()
 }
 
 #[track_caller]
-fn assert_equal_copies(run: &mut Run, index: &SearchIndex) {
+pub fn assert_equal_copies(run: &mut Run, index: &SearchIndex) {
     // Unlike `settle`, this fires the timers.
     run.wait(Duration::from_secs(24 * 3600));
+    assert!(run.items("timers").is_empty(), "the calls do not end");
+    assert!(run.items("pending-calls").is_empty(), "a call is open");
 
-    let products = documents(run, "products");
-    assert_eq!(documents(run, "view"), products, "the view");
+    let rows = run.items("products").into_iter();
+    let (products, others): (_, Vec<_>) = rows.partition(|row| row["kind"].is_null());
+    for key in others.iter().map(|row| text(&row["sku"])) {
+        assert_eq!(run.item("view", &key), Value::Null);
+        let requests = run.provider("SEARCH").requests();
+        assert!(!requests.iter().any(|it| it.url().path().ends_with(&key)));
+    }
+    let products = documents(products);
+    assert_eq!(documents(run.items("view")), products, "the view");
     assert_eq!(index.documents(), products, "the search index");
     for category in ["garden", "kitchen"] {
         let members = products.values().filter(|row| row["category"] == category);
@@ -43,15 +57,15 @@ fn assert_equal_copies(run: &mut Run, index: &SearchIndex) {
     }
 }
 
-/// A product that is older than its events, and has no version.
+/// A product that is older than its events, and has no version, beside rows of other kinds.
 fn with_old_product() -> Given {
-    let old = json!({ "sku": "old", "name": "Old", "category": "garden" });
-    tables().put("products", old)
+    let old = json!({ "sku": "old", "name": "Old", "category": "garden", "tags": tags("Old") });
+    with_other_rows(tables()).put("products", old)
 }
 
 /// Changes two products at random, with a snapshot in the first half.
-fn random_history(run: &mut Run, seed: u64, changes: usize) {
-    let (mut random, index) = (fastrand::Rng::with_seed(seed), SearchIndex::start(run));
+fn random_history(run: &mut Run, index: SearchIndex, seed: u64, changes: usize) {
+    let mut random = fastrand::Rng::with_seed(seed);
     let snapshot_at = random.usize(1..=changes / 2);
     for change in 0..changes {
         if change == snapshot_at {
@@ -59,7 +73,7 @@ fn random_history(run: &mut Run, seed: u64, changes: usize) {
         }
         let sku = random.choice(["old", "new", "new"]).unwrap();
         let category = random.choice([None, Some("garden"), Some("kitchen")]);
-        let status = if documents(run, "products").contains_key(sku) && random.bool() {
+        let status = if run.item("products", sku)["name"].is_string() && random.bool() {
             delete(run, sku)
         } else {
             save(run, sku, &format!("Name {change}"), category.unwrap())
@@ -78,17 +92,34 @@ fn random_histories_end_with_equal_copies() {
     for history in 0..10 {
         println!("history {history}");
         let system = system(with_old_product()).seeds([1, 2, 110 + history, 150 + history]);
-        system.run(|run| random_history(run, history, 10));
+        system.run(|run| random_history(run, SearchIndex::start(run), history, 10));
+    }
+}
+
+#[test]
+fn random_histories_end_although_every_second_request_fails() {
+    for history in 0..5 {
+        println!("history {history}");
+        let system = system(with_old_product()).seeds([0, 150 + history]);
+        system.run(|run| {
+            let index = SearchIndex::start(run);
+            index.fail_every_second_request();
+            random_history(run, index, history, 10);
+        });
     }
 }
 
 #[test]
 fn random_histories_end_with_equal_copies_after_any_crash() {
-    // Together, these need both tombstones and both comparisons.
-    for (history, order) in [(3, 100), (4, 1)] {
+    // Each pair of histories needs both tombstones and both comparisons.
+    let (changes, histories) = match std::env::var("WHOLE").as_deref() {
+        Ok("1") => (5, [(3, 100), (4, 1)]),
+        _ => (2, [(2, 1), (12, 1)]),
+    };
+    for (history, order) in histories {
         println!("history {history}");
         let system = system(with_old_product()).seeds([order]);
-        let test = |run: &mut Run| random_history(run, history, 5);
+        let test = |run: &mut Run| random_history(run, SearchIndex::start(run), history, changes);
         system.crash_at_every_request().run(test);
     }
 }

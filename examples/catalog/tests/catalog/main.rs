@@ -2,8 +2,10 @@
 
 mod api;
 mod copies;
+mod released;
 mod scan;
 mod search_index;
+mod untidy;
 
 use oncebox_testing::{Given, HttpRequest, Run, System};
 use serde_json::{Value, json};
@@ -32,8 +34,26 @@ fn edit(run: &mut Run, request: HttpRequest) -> u16 {
     run.request(catalog::edit, request.key(key)).status()
 }
 
+/// Returns ten tags in their sorted order.
+fn tags(name: &str) -> Vec<String> {
+    (0..10).map(|n| format!("{n} {name:.20}")).collect()
+}
+
+/// Rows that are no products. The first would fit the struct, and the second would not.
+fn other_rows() -> [Value; 2] {
+    [
+        json!({ "sku": "customer", "kind": "customer", "name": "Jane", "category": "garden" }),
+        json!({ "sku": "order", "kind": "order", "version": "v2", "tags": { "weight": 0.1 } }),
+    ]
+}
+
+fn with_other_rows(given: Given) -> Given {
+    let [customer, order] = other_rows();
+    given.put("products", customer).put("products", order)
+}
+
 fn save(run: &mut Run, sku: &str, name: &str, category: Option<&str>) -> u16 {
-    let details = json!({ "name": name, "category": category });
+    let details = json!({ "name": name, "category": category, "tags": tags(name) });
     let request = HttpRequest::new("PUT", format!("/products/{sku}"));
     edit(run, request.json(details))
 }

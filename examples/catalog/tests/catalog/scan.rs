@@ -31,6 +31,36 @@ fn a_scan_commits_each_page_before_it_reads_the_next() {
 }
 
 #[test]
+fn a_scan_continues_after_pages_without_a_product() {
+    with_rows(3).run(|run| {
+        for n in 0..997 {
+            let order = json!({ "sku": format!("order-{n}"), "kind": "order", "version": "v2" });
+            run.kit().memory().put_value("products", order);
+        }
+        assert_eq!(snapshot(run), json!({ "after": null, "rows": 3 }));
+        assert_eq!(
+            Vec::from_iter(emitted_skus(run)),
+            ["sku-0", "sku-1", "sku-2"]
+        );
+        assert!(run.kit().store().calls().len() <= 1000 / 10);
+    });
+}
+
+#[test]
+fn a_scan_names_a_product_that_does_not_fit_and_quotes_no_value() {
+    with_rows(3).run(|run| {
+        let row = json!({ "sku": "odd", "name": "secret", "version": "secret" });
+        run.kit().memory().put_value("products", row);
+        let error = run.invoke(catalog::snapshot, json!({})).unwrap_err();
+        assert!(
+            error.to_string().contains(r#""odd" does not fit"#),
+            "{error}"
+        );
+        assert!(!format!("{error:?}").contains("secret"), "{error:?}");
+    });
+}
+
+#[test]
 fn a_scan_of_an_empty_table_ends() {
     with_rows(0).run(|run| assert_eq!(snapshot(run)["rows"], 0));
 }

@@ -2,7 +2,11 @@ use oncebox::http::Response;
 use oncebox_testing::{ProviderResult, Run};
 use serde_json::Value;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+
+/// No test needs as many, unless its calls never end.
+const MOST_REQUESTS: usize = 200;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Failure {
@@ -16,14 +20,16 @@ pub enum Failure {
 #[derive(Clone, Default)]
 pub struct SearchIndex {
     documents: Arc<Mutex<BTreeMap<String, Value>>>,
-    failures: Arc<Mutex<VecDeque<Failure>>>,
+    failures: Arc<Mutex<VecDeque<Option<Failure>>>>,
 }
 
 impl SearchIndex {
     pub fn start(run: &Run) -> Self {
         let index = Self::default();
-        let server = index.clone();
+        let (server, requests) = (index.clone(), AtomicUsize::new(0));
         run.provider("SEARCH").always(move |request| {
+            let earlier = requests.fetch_add(1, Ordering::Relaxed);
+            assert!(earlier < MOST_REQUESTS, "the calls do not end");
             let sku = request.url().path().strip_prefix("/products/").unwrap();
             let body = || serde_json::from_slice(request.body()?.as_bytes()?).ok();
             server.receive(sku, (request.method() == "PUT").then(|| body().unwrap()))
@@ -33,7 +39,13 @@ impl SearchIndex {
 
     /// Fails two requests, because the kit delivers every message twice.
     pub fn fail(&self, failure: Failure) {
-        self.failures.lock().unwrap().extend([failure; 2]);
+        self.failures.lock().unwrap().extend([Some(failure); 2]);
+    }
+
+    /// Fails the first request, the third, and so on.
+    pub fn fail_every_second_request(&self) {
+        let failures = [Some(Failure::Status(503)), None].repeat(MOST_REQUESTS);
+        *self.failures.lock().unwrap() = failures.into();
     }
 
     pub fn documents(&self) -> BTreeMap<String, Value> {
@@ -42,7 +54,7 @@ impl SearchIndex {
 
     /// Stores or deletes a document.
     pub fn receive(&self, sku: &str, document: Option<Value>) -> ProviderResult {
-        let failure = self.failures.lock().unwrap().pop_front();
+        let failure = self.failures.lock().unwrap().pop_front().flatten();
         if let Some(Failure::Status(status)) = failure {
             return Response::new(status, "").into();
         }
