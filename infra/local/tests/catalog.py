@@ -1,11 +1,13 @@
 """The catalog on the emulator, with a second subscriber and a real server as its search index."""
 
 import json
+import os
 import re
 import shutil
 import subprocess
 import time
 import uuid
+from collections import Counter
 from contextlib import contextmanager
 from urllib.parse import urlencode
 
@@ -15,9 +17,10 @@ from bootstrap import ROOT, TARGET
 from oncebox_dev import stack
 from oncebox_dev.binaries import Binaries
 from oncebox_dev.clients import clients, depth, invoke
-from oncebox_dev.emulator import ARCHITECTURE, end_with_parent
+from oncebox_dev.emulator import ARCHITECTURE, end_with_parent, variables
 from oncebox_dev.template import Template
 
+PAGE = (ROOT / "docs/how-to/read-model.md").read_text()
 RCLONE = "rclone=1.73.3"
 STACK = "catalog-dev"
 PATIENCE_SECONDS = 900  # only against a hang
@@ -36,6 +39,14 @@ HISTORY = """
       Parameters: { Name: history, Function: !Ref HistoryFunction, Role: !Ref HistoryFunctionRole, Shared: !GetAtt Outbox.Outputs.Shared }
   HistoryTable: { Type: AWS::Serverless::SimpleTable, Properties: { PrimaryKey: { Name: sku, Type: String } } }
 """
+
+
+def page_command(start):
+    return re.search(rf"(?m)^ *({re.escape(start)} .*)", PAGE)[1].split()
+
+
+def ten_tags(name):
+    return [f"{number} {name}" for number in range(10)]
 
 
 def wait_for(what, read):
@@ -61,9 +72,9 @@ def webdav(folder):
             server.terminate()
 
 
-def with_new_view(text):
+def renamed_view(text, prefix):
     """Gives the view's resources and its consumer other names."""
-    return re.sub(r"\b(View|Counts)", r"New\1", text).replace(": view", ": new-view")
+    return re.sub(r"\b(View|Counts)", rf"{prefix.title()}\1", text).replace(": view", f": {prefix}-view")
 
 
 class Catalog:
@@ -71,9 +82,9 @@ class Catalog:
         self.aws = clients(emulator.endpoint)
         self.folder = emulator.folder / "catalog"
         shutil.copytree(ROOT / "examples/catalog", self.folder, ignore=shutil.ignore_patterns(".*"))
-        # With twenty processes for each consumer, the emulator's answers would time out.
-        consumer = self.folder / "oncebox/consumer.yaml"
-        consumer.write_text(re.sub(r"(?s)(MaximumConcurrency:.*?Default:) \d+", r"\1 2", consumer.read_text(), count=1))
+        self.environment = os.environ | variables(emulator.endpoint) | {"XDG_STATE_HOME": str(self.folder)}
+        self.changes = Counter()  # by SKU
+        self.api_errors = 0
 
         built = emulator.folder / "binaries"
         built.mkdir()
@@ -83,15 +94,15 @@ class Catalog:
         self.binaries = Binaries(built, emulator.folder / "packages")
         self.parameters = {"Architecture": ARCHITECTURE, "SearchUrl": search_url}
         self.template = self.folder / "template.yaml"
+        self._first_browse = self._resource("BrowseFunction")
         self._deploy(stack.deploy, "\nResources:\n", f"\nResources:{HISTORY}")
 
-    def add_new_view(self):
+    def add_view(self, prefix):
         resources = "".join(map(self._resource, ("ViewFunction", "View", "ViewTable", "CountsTable")))
-        self._deploy(stack.update, "\nResources:\n", f"\nResources:\n{with_new_view(resources)}")
+        self._deploy(stack.update, "\nResources:\n", f"\nResources:\n{renamed_view(resources, prefix)}")
 
-    def browse_new_view(self):
-        function = self._resource("BrowseFunction")
-        self._deploy(stack.update, function, with_new_view(function))
+    def browse_view(self, prefix):
+        self._deploy(stack.update, self._resource("BrowseFunction"), renamed_view(self._first_browse, prefix))
 
     def _resource(self, name):
         return re.search(rf"(?m)^  {name}:\n(    .*\n)+", self.template.read_text())[0]
@@ -108,14 +119,30 @@ class Catalog:
         pages = self.aws["dynamodb"].get_paginator("scan").paginate(TableName=self.names.tables[table], ConsistentRead=True)
         return [TypeDeserializer().deserialize({"M": item}) for page in pages for item in page["Items"]]
 
+    def run(self, *command, **options):
+        return subprocess.run(command, cwd=self.folder, env=self.environment, stdout=subprocess.PIPE, text=True, **options)
+
+    def save(self, sku, name, category="garden"):
+        self.request("PUT", f"/products/{sku}", {"name": name, "category": category, "tags": ten_tags(name)})
+        self.changes[sku] += 1
+
+    def delete(self, sku):
+        self.request("DELETE", f"/products/{sku}")
+        self.changes[sku] += 1
+
     def request(self, method, path, body=None, **query):
         request = {"rawPath": path, "rawQueryString": urlencode(query), "requestContext": {"http": {"method": method}}}
         request |= {"headers": {"idempotency-key": str(uuid.uuid4())}, "body": json.dumps(body) if body else ""}
 
         def send():
-            response = invoke(self.aws, self.names.functions["browse" if method == "GET" else "edit"], request)
-            # A busy emulator answers too late, and the client must then repeat its request.
+            try:
+                response = invoke(self.aws, self.names.functions["browse" if method == "GET" else "edit"], request)
+            except RuntimeError as error:
+                print(error)
+                response = {"statusCode": 500}  # as API Gateway answers for a function that has failed
+            # The change may have been committed. Only a repeat with the same key tells.
             if response["statusCode"] >= 500:
+                self.api_errors += 1
                 print(f"Repeating a {method} after status {response['statusCode']}", flush=True)
                 return None
             return response
@@ -143,8 +170,10 @@ class Catalog:
             return False
         return not any("pending" in row for row in self.items("outbox"))
 
-    def log_lines(self):
+    def log_lines(self, word):
+        """Yields the lines with this word. Without a filter, the emulator would return only the first 10,000 of each function."""
+        paginator = self.aws["logs"].get_paginator("filter_log_events")
         for function in self.names.functions.values():
             for group in self.aws["logs"].describe_log_groups(logGroupNamePrefix=f"/aws/lambda/{function}")["logGroups"]:
-                for page in self.aws["logs"].get_paginator("filter_log_events").paginate(logGroupName=group["logGroupName"]):
+                for page in paginator.paginate(logGroupName=group["logGroupName"], filterPattern=word):
                     yield from (event["message"] for event in page["events"])

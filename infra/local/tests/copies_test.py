@@ -1,6 +1,8 @@
 """`make check-copies`: follows "Keep a read model" while products change, and compares every copy with the publisher's table.
 
+It then simulates a restore of that table, and compares the copies again.
 `ROWS` is the number of products at the start. The last line has the figures as JSON.
+`timeouts` and `api_errors` must be 0 on an idle machine. They depend on its speed, so they do not change the exit status.
 """
 
 import json
@@ -18,69 +20,83 @@ from concurrent.futures import ThreadPoolExecutor
 
 from bootstrap import LOCAL, ROOT
 from oncebox_dev.clients import depth
-from oncebox_dev.emulator import Emulator, variables
+from oncebox_dev.emulator import Emulator
 
-from tests.catalog import Catalog, webdav
+from tests.catalog import PAGE, Catalog, page_command, ten_tags, webdav
+from tests.catalog_restore import restore_and_repair
 from tests.services import denials
 
-PAGE = (ROOT / "docs/how-to/read-model.md").read_text()
 CATEGORIES = ("garden", "kitchen", "toys & games")
 SKUS = [f"sku-{number}" for number in range(int(os.environ.get("ROWS") or 300))]
 # They never change, so only the snapshot can repair them.
 MISNAMED = SKUS[::10]
 BUSY = [SKUS[1], "new", "faq?", "100% a+b #1", "größe"]
-LEAST = {"entities": 300, "changes": 200, "repaired": 20}
+# No copy has them yet.
+UNTIDY = [
+    {"sku": "customer", "kind": "customer", "name": "Jane", "category": "garden"},
+    {"sku": "order", "kind": "order", "version": "v2", "tags": {"gift": True}},
+    {"sku": "from-a-form", "name": "Lamp", "category": "", "tags": None},
+    {"sku": "softly-deleted", "version": 2, "category": "garden", "tags": {"red"}},
+]
+LEAST = {"entities": 300, "changes": 200, "repaired": 20, "ghosts_removed": 1}
 ZEROS = ("wrong", "quarantined", "mistakes", "denied")
 
 
 def add_old_products(catalog):
     """Writes products without versions or events, and a view that has some wrong names."""
     rows = [{"sku": sku, "name": f"Old {sku}", "category": CATEGORIES[number % len(CATEGORIES)]} for number, sku in enumerate(SKUS)]
-    for row in rows:
+    for row in UNTIDY:
         catalog.put("products", row)
+    for row in rows:
+        catalog.put("products", row | {"tags": set(ten_tags(row["name"]))})
         catalog.put("view", row | {"version": 0, "name": "wrong" if row["sku"] in MISNAMED else row["name"]})
     for category, count in Counter(row["category"] for row in rows).items():
         catalog.put("counts", {"category": category, "products": count})
 
 
 def change_products(catalog, may_stop):
-    """Creates, changes and deletes products. Returns the number of changes of each."""
-    chance, existing, changes = random.Random(1), set(SKUS), Counter()
+    """Creates, changes and deletes products."""
+    chance, existing, changes = random.Random(1), set(SKUS), catalog.changes
     others = sorted(existing - set(MISNAMED))
     while changes.total() < LEAST["changes"] or not may_stop.is_set():
         sku = chance.choice(chance.choice([BUSY, others]))
         if sku in existing and chance.random() < 0.3:
-            catalog.request("DELETE", f"/products/{sku}")
+            catalog.delete(sku)
             existing.remove(sku)
         else:
-            catalog.request("PUT", f"/products/{sku}", {"name": f"Name {changes.total()}", "category": chance.choice([*CATEGORIES, None])})
+            catalog.save(sku, f"Name {changes.total()}", chance.choice([*CATEGORIES, None]))
             existing.add(sku)
-        changes[sku] += 1
         time.sleep(0.1)
-    return changes
 
 
-def take_interrupted_snapshot(catalog, emulator):
+def take_interrupted_snapshot(catalog):
     """Kills the page's command after its first invocation, and runs it again."""
-    command = re.search(r"(?m)^ *(\./snapshot\.sh .*)", PAGE)[1].split()
-    environment = os.environ | variables(emulator.endpoint)
-    options = {"cwd": catalog.folder, "stdout": subprocess.PIPE, "text": True}
-    other = subprocess.run([command[0], catalog.names.functions["outbox-sweeper"]], env=environment, stderr=subprocess.STDOUT, **options)
+    command = page_command("./snapshot.sh")
+    other = catalog.run(command[0], catalog.names.functions["outbox-sweeper"], stderr=subprocess.STDOUT)
     assert other.returncode == 1 and "Name the snapshot's function" in other.stdout, other.stdout
 
-    with subprocess.Popen(command, env=environment | {"PAUSE": "600"}, start_new_session=True, **options) as first:
+    options = {"cwd": catalog.folder, "stdout": subprocess.PIPE, "text": True}
+    with subprocess.Popen(command, env=catalog.environment | {"PAUSE": "600"}, start_new_session=True, **options) as first:
         progress = first.stdout.readline()
         os.killpg(first.pid, signal.SIGKILL)
 
-    rest = subprocess.run(command, env=environment, check=True, **options).stdout
+    rest = catalog.run(*command, check=True).stdout
     print(f"{progress}(killed)\n{rest}", end="", flush=True)
-    assert progress == "200 rows so far\n" and rest.startswith("Continuing after 200 rows")
+    assert progress.endswith(" rows so far\n") and rest.startswith(f"Continuing after {progress.split()[0]} rows")
     emitted = sum(row["event_type"] == "ProductSnapshot" for row in catalog.items("outbox"))
     assert f"all {emitted} rows" in rest, f"the outbox has {emitted} events of the snapshot"
 
 
 def documents(items):
-    return {item["sku"]: {"name": item["name"], "category": item.get("category")} for item in items if "name" in item}
+    def document(item):
+        return {"name": item["name"], "category": item.get("category")} | ({"tags": sorted(item["tags"])} if item.get("tags") else {})
+
+    return {item["sku"]: document(item) for item in items if "name" in item}
+
+
+def item_of_view(row):
+    tombstone = {"sku": row["sku"], "version": row.get("version", 0)}
+    return tombstone | {name: value for name, value in row.items() if value} if "name" in row else tombstone
 
 
 def differences(what, found, expected):
@@ -90,19 +106,19 @@ def differences(what, found, expected):
     return len(keys)
 
 
-def count_wrong(catalog, index, changes):
-    rows = {row["sku"]: {"version": 0} | row for row in catalog.items("products")}
-    products = documents(rows.values())
+def count_wrong(catalog, index, *views):
+    rows = [row for row in catalog.items("products") if "kind" not in row]
+    products, items = documents(rows), {row["sku"]: item_of_view(row) for row in rows}
     categorised = {sku: product for sku, product in products.items() if product["category"]}
     counts = Counter(product["category"] for product in categorised.values())
 
     wrong = differences("the search index", {file.name: json.loads(file.read_text()) for file in index.iterdir()}, products)
-    for table in ("view", "new-view"):
-        wrong += differences(table, {item["sku"]: item for item in catalog.items(table)}, rows)
-    for table in ("counts", "new-counts"):
+    for table in views:
+        wrong += differences(table, {item["sku"]: item for item in catalog.items(table)}, items)
+    for table in (view.replace("view", "counts") for view in views):
         wrong += differences(table, {item["category"]: item["products"] for item in catalog.items(table)}, counts)
     wrong += differences("the API", documents(item for category in CATEGORIES for item in catalog.listed(category)), categorised)
-    return wrong + differences("history", {item["sku"]: item["changes"] for item in catalog.items("history")}, changes)
+    return wrong + differences("history", {item["sku"]: item["changes"] for item in catalog.items("history")}, catalog.changes)
 
 
 def check(catalog, emulator, index):
@@ -114,27 +130,34 @@ def check(catalog, emulator, index):
     with ThreadPoolExecutor() as pool:
         traffic = pool.submit(change_products, catalog, may_stop)
         try:
-            catalog.add_new_view()
-            take_interrupted_snapshot(catalog, emulator)
+            catalog.add_view("new")
+            take_interrupted_snapshot(catalog)
         finally:
             may_stop.set()
-    changes = traffic.result()
+    traffic.result()
 
     print("Waiting for the consumers", flush=True)
     catalog.settle()
-    catalog.browse_new_view()
+    catalog.browse_view("new")
+    view, wrong = documents(catalog.items("view")), count_wrong(catalog, index, "view", "new-view")
 
-    view, lines = documents(catalog.items("view")), list(catalog.log_lines())
-    assert any('"Applied"' in line for line in lines), "the consumers' logs were not found"
+    print("Restoring the publisher's table, and filling new tables", flush=True)
+    ghosts_removed = restore_and_repair(catalog, index)
+    wrong += count_wrong(catalog, index, "restored-view")
+
+    assert any('"Applied"' in line for line in catalog.log_lines("Applied")), "the consumers' logs were not found"
     return {
-        "entities": len(catalog.items("products")),
-        "changes": changes.total(),
+        "entities": sum("kind" not in row for row in catalog.items("products")),
+        "changes": catalog.changes.total(),
         "resent": sum(row["event_type"] == "DocumentOutdated" for row in catalog.items("outbox")),
         "repaired": sum(view[sku]["name"] == f"Old {sku}" for sku in MISNAMED),
-        "wrong": count_wrong(catalog, index, changes),
+        "ghosts_removed": ghosts_removed,
+        "wrong": wrong,
         "quarantined": len(catalog.items("quarantine")) + sum(depth(catalog.aws, queue) for queue in catalog.names.dlqs.values()),
-        "mistakes": sum('"mistake":' in line for line in lines),
+        "mistakes": sum('"mistake":' in line for line in catalog.log_lines("mistake")),
         "denied": len(denials(emulator)),
+        "timeouts": sum("Task timed out after" in line for line in catalog.log_lines("timed")),
+        "api_errors": catalog.api_errors,
     }
 
 
