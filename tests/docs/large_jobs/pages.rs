@@ -18,15 +18,17 @@ oncebox::event!(BonusDue = "BonusDue", aggregate "Job", id job_id);
 
 #[derive(Deserialize)]
 struct Member {
-    member_id: String,
+    sk: String,
+    /// The tombstone of a deleted member has no name.
+    name: Option<String>,
 }
 
-async fn grant(job: Message<BonusDue>, reads: Reads, members: Table) -> Result<Effects, HandlerError> {
-    let list = members.list(&job.team_id).limit(25).after(job.after.as_ref());
+async fn grant(job: Message<BonusDue>, reads: Reads, app: Table) -> Result<Effects, HandlerError> {
+    let list = app.list(&job.team_id).begins_with("MEMBER#").limit(25).after(job.after.as_ref());
     let page = reads.page::<Member>(list).await?;
     let mut effects = Effects::new();
-    for member in page.items {
-        effects = effects.apply(members.item((&job.team_id, member.member_id)).add("points", 10));
+    for member in page.items.iter().filter(|member| member.name.is_some()) {
+        effects = effects.apply(app.item((&job.team_id, &member.sk)).add("points", 10));
     }
 
     let rest = BonusDue { after: page.next, page: job.page + 1, ..BonusDue::clone(&job) };
@@ -38,12 +40,12 @@ async fn grant(job: Message<BonusDue>, reads: Reads, members: Table) -> Result<E
 }
 
 fn bonus(env: &Env) -> impl Function {
-    env.consumer("bonus", env.table("MEMBERS_TABLE", ["team_id", "member_id"])).on(grant)
+    env.consumer("bonus", env.table("MEMBERS_TABLE", ["pk", "sk"])).on(grant)
 }
 
 fn team(size: usize) -> Given {
-    let given = Given::new().strict().table("members", ["team_id", "member_id"]);
-    let member = |number| json!({"team_id": "t-1", "member_id": format!("m-{number}")});
+    let given = Given::new().strict().table("members", ["pk", "sk"]);
+    let member = |number| json!({"pk": "t-1", "sk": format!("MEMBER#{number}"), "name": "Ann"});
     (0..size).fold(given, |given, number| given.put("members", member(number)))
 }
 
@@ -105,4 +107,37 @@ fn a_job_that_was_stopped_as_an_endless_loop_continues_with_the_recipe() {
         shop.send("bonus", after_100_handlers(json!({"job_id": "j-1", "team_id": "t-1"})));
         assert_eq!(members_with(10, shop), 51);
     });
+}
+
+#[test]
+fn only_live_members_change_even_after_a_page_of_tombstones() {
+    let mut others = vec![
+        json!({"pk": "t-1", "sk": "DETAILS", "name": "Reds"}),
+        json!({"pk": "t-1", "sk": "MEMBERSHIP", "name": {"en": "Gold"}}),
+        json!({"pk": "t-1", "sk": "MEMBER#left", "name": null, "points": 3}),
+    ];
+    others.extend((0..25).map(|number| json!({"pk": "t-1", "sk": format!("MEMBER#{number}"), "version": 3})));
+    let given = team(0)
+        .put("members", json!({"pk": "t-1", "sk": "MEMBER#a", "name": "Ann"}))
+        .put("members", json!({"pk": "t-1", "sk": "MEMBER#b", "name": "", "points": null}))
+        .put("members", json!({"pk": "t-1", "sk": "MEMBER#c", "name": "Cy", "points": 0.5}));
+    let given = others.iter().fold(given, |given, row| given.put("members", row));
+    given.system().function(bonus, ["BonusDue"]).seeds([0]).run(|shop| {
+        shop.publish(&job("j-1", 1));
+        assert_eq!(members_with(10, shop), 2);
+        assert_eq!(shop.item("members", ("t-1", "MEMBER#c"))["points"], 10.5);
+        for row in &others {
+            assert_eq!(shop.item("members", ("t-1", &row["sk"])), *row);
+        }
+    });
+}
+
+#[test]
+fn a_member_who_is_deleted_after_the_read_gets_nothing() {
+    team(2)
+        .function(bonus)
+        .before_commit(|tables| tables.put_value("members", json!({"pk": "t-1", "sk": "MEMBER#0"})))
+        .when(&job("j-1", 1))
+        .then_item("members", ["t-1", "MEMBER#0"], |item| assert!(!item.contains_key("points")))
+        .then_has("members", ("t-1", "MEMBER#1"), json!({"points": 10}));
 }
