@@ -117,4 +117,21 @@ mod tests {
             assert!(run.items("digests").is_empty());
         });
     }
+
+    #[test]
+    fn empty_equal_and_escaped_notes_are_all_mailed() {
+        let escaped = "\"\u{1}é".repeat(5000);
+        let notes = ["", "", &escaped, &escaped, &escaped];
+        system().seeds([0]).run(|run| {
+            notes.iter().for_each(|note| add(run, note));
+            run.wait(60 * MINUTE);
+            let mut mailed = Vec::new();
+            for request in run.provider("MAIL").requests() {
+                let body = request.body().unwrap().as_bytes().unwrap();
+                mailed.extend(serde_json::from_slice::<Digest>(body).unwrap().notes);
+            }
+            mailed.sort();
+            assert_eq!(mailed, notes);
+        });
+    }
 }

@@ -1,33 +1,34 @@
 //! The examples of docs/how-to/reads.md.
 
-use axum::Json;
 use axum::extract::{Path, Query, State};
-use oncebox::dynamodb::ListPage;
+use axum::{Json, Router, routing::get};
 use oncebox::prelude::*;
+use oncebox_testing::{Given, HttpRequest, Run, System};
 use serde::{Deserialize, Serialize};
-
-#[derive(Serialize, Deserialize)]
-struct Order {
-    order_id: String,
-}
+use serde_json::{Value, json};
 
 #[derive(Deserialize)]
 struct Line {
-    cents: u64,
+    cents: Option<u64>,
 }
 
-async fn show(
-    reads: Reads,
-    State(orders): State<Table>,
-    Path(id): Path<String>,
-) -> Result<Json<Order>, ApiError> {
-    let order: Option<Order> = reads.get_item(&orders, id).await?;
+#[derive(Serialize, Deserialize)]
+struct Order {
+    pk: String,
+    /// A tombstone has no status.
+    status: Option<String>,
+}
+
+async fn show(reads: Reads, State(app): State<Table>, Path(id): Path<String>) -> Result<Json<Order>, ApiError> {
+    let order: Option<Order> = reads.get_item(&app, (id, "ORDER")).await?;
+    let order = order.filter(|order| order.status.is_some());
     order.map(Json).ok_or(ApiError::new(404, "there is no such order"))
 }
 
 async fn total(reads: Reads, app: Table, order_id: &str) -> Result<u64, HandlerError> {
     let lines: Vec<Line> = reads.all(app.list(order_id).begins_with("LINE#")).await?;
-    Ok(lines.iter().map(|line| line.cents).sum())
+    let total: u64 = lines.iter().filter_map(|line| line.cents).sum();
+    Ok(total)
 }
 
 #[derive(Deserialize)]
@@ -38,15 +39,85 @@ struct Paging {
 async fn newest(
     caller: Caller,
     reads: Reads,
-    State(orders): State<Table>,
+    State(app): State<Table>,
     Query(paging): Query<Paging>,
-) -> Result<Json<ListPage<Order>>, ApiError> {
-    let list = orders.list(caller.id()).index("by_user", ["user_id", "placed_at"]).descending();
-    Ok(Json(reads.page(list.limit(20).after(paging.after)).await?))
+) -> Result<Json<Value>, ApiError> {
+    let list = app.list(caller.id()).index("by_user", ["user_id", "placed_at"]).descending();
+    let page = reads.page::<Value>(list.limit(20).after(paging.after)).await?;
+    let mut items = Vec::new();
+    for row in page.items.iter().filter(|row| row["sk"] == "ORDER" && !row["status"].is_null()) {
+        let invalid = |_| HandlerError::transient(format!("the row {} is no Order", row["pk"]));
+        items.push(Order::deserialize(row).map_err(invalid)?);
+    }
+    Ok(Json(json!({ "items": items, "next": page.next })))
 }
 
-fn routes() -> axum::Router<Table> {
-    axum::Router::new()
-        .route("/", axum::routing::get(newest))
-        .route("/{id}", axum::routing::get(show))
+fn api(env: &Env) -> impl Function {
+    let routes = Router::new().route("/", get(newest)).route("/{id}", get(show));
+    let routes = routes.route("/me", get(async |caller: Caller| Json(caller.id().to_owned())));
+    env.read_only_router(routes.with_state(env.table("APP_TABLE", ["pk", "sk"])))
+}
+
+fn system(rows: impl IntoIterator<Item = Value>) -> System {
+    let given = Given::new().strict().table("app", ["pk", "sk"]);
+    let given = given.index("app", "by_user", ["user_id", "placed_at"]);
+    rows.into_iter().fold(given, |given, row| given.put("app", row)).system().seeds([0])
+}
+
+fn fetch(shop: &mut Run, path: &str) -> Response {
+    shop.request(api, HttpRequest::get(path).user("ann"))
+}
+
+/// Adds rows to the caller's partition of the index, from the oldest to the newest.
+fn place<'a>(shop: &mut Run, rows: impl IntoIterator<Item = (&'a str, Value)>) {
+    let user: String = fetch(shop, "/me").json().unwrap();
+    for (time, (sk, status)) in rows.into_iter().enumerate() {
+        let pk = format!("o-{time}");
+        let row = json!({"pk": pk, "sk": sk, "user_id": user, "placed_at": time, "status": status});
+        shop.kit().memory().put_value("app", row);
+    }
+}
+
+#[test]
+fn neither_a_tombstone_nor_another_kind_of_row_is_shown_or_added_up() {
+    let rows = [
+        json!({"pk": "o-1", "sk": "ORDER", "status": "paid", "cents": 5}),
+        json!({"pk": "o-1", "sk": "LINE#1", "cents": 5}),
+        json!({"pk": "o-1", "sk": "LINE#2", "version": 2}),
+        json!({"pk": "o-1", "sk": "LINE#3", "cents": null}),
+        json!({"pk": "o-1", "sk": "TAX", "cents": 0.95}),
+        json!({"pk": "o-2", "sk": "ORDER", "version": 2}),
+        json!({"pk": "u-1", "sk": "USER", "status": "active"}),
+    ];
+    system(rows).run(|shop| {
+        assert_eq!(["/o-1", "/o-2", "/u-1"].map(|path| fetch(shop, path).status()), [200, 404, 404]);
+        let app = Table::new("app", ["pk", "sk"]);
+        let total = shop.call(async |kit| total(Reads::new(kit.database()), app.clone(), "o-1").await);
+        assert_eq!(total.unwrap(), 5);
+    });
+}
+
+#[test]
+fn pages_have_only_live_orders_and_continue_after_an_empty_one() {
+    system([]).run(|shop| {
+        let others = [("ORDER", Value::Null), ("BID", json!("open")), ("BID", json!(1.5))];
+        let orders = [("ORDER", json!("paid")), ("ORDER", json!(""))];
+        place(shop, orders.into_iter().chain(others.into_iter().cycle().take(21)));
+
+        let first: Value = fetch(shop, "/").json().unwrap();
+        assert_eq!(first["items"], json!([]));
+        let last: Value = fetch(shop, &format!("/?after={}", first["next"].as_str().unwrap())).json().unwrap();
+        let items = json!([{"pk": "o-1", "status": ""}, {"pk": "o-0", "status": "paid"}]);
+        assert_eq!(last, json!({"items": items, "next": null}));
+    });
+}
+
+#[test]
+fn an_order_that_does_not_fit_is_named_without_its_values() {
+    system([]).run(|shop| {
+        place(shop, [("ORDER", json!(41_114_111))]);
+        assert_eq!(fetch(shop, "/").status(), 500);
+        let history = format!("{shop:?}");
+        assert!(history.contains(r#"the row "o-0" is no Order"#) && !history.contains("41114111"), "{history}");
+    });
 }

@@ -133,3 +133,17 @@ fn an_order_whose_second_event_races_its_timer_has_one_result() {
         assert_eq!((shop.events::<OrderReady>().len(), shop.events::<OrderFailed>().len()), expected);
     });
 }
+
+#[test]
+fn a_saga_keeps_the_other_attributes_of_its_item() {
+    let order = serde_json::json!({ "order_id": "o-1", "note": "", "coupon": null, "weights": { "tea": 0.1 } });
+    Given::new()
+        .strict()
+        .table("sagas", ["order_id"])
+        .put("sagas", &order)
+        .function(fulfilment)
+        .when(&OrderPaid { order_id: "o-1".into() })
+        .when(&OrderPacked { order_id: "o-1".into() })
+        .then_emitted(|ready: &OrderReady, _| assert_eq!(ready.order_id, "o-1"))
+        .then_has("sagas", "o-1", &order);
+}

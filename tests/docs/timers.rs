@@ -23,7 +23,8 @@ oncebox::event!(HoldEnded = "HoldEnded", aggregate "Reservation", id id);
 
 #[derive(Deserialize)]
 struct Reservation {
-    status: String,
+    /// The tombstone of a deleted reservation has no status.
+    status: Option<String>,
 }
 
 async fn hold(
@@ -46,8 +47,8 @@ async fn pay(
     reservations: Table,
 ) -> Result<Effects, HandlerError> {
     let found: Option<Reservation> = reads.get_item(&reservations, &event.id).await?;
-    if found.is_some_and(|reservation| reservation.status == "expired") {
-        return Err(HandlerError::permanent("the hold has expired, so refund the payment"));
+    if found.is_some_and(|reservation| matches!(reservation.status.as_deref(), None | Some("expired"))) {
+        return Err(HandlerError::permanent("the hold has ended, so refund the payment"));
     }
     let paid = reservations.item(&event.id).set("status", "paid");
     Ok(Effects::new().apply(paid).cancel::<HoldEnded>(&event.id, "unpaid"))
@@ -56,7 +57,7 @@ async fn pay(
 async fn expire(event: Message<HoldEnded>, reads: Reads, reservations: Table) -> Result<Effects, HandlerError> {
     // The payment can be committed after the timer has fired, and before this handler runs.
     let found: Option<Reservation> = reads.get_item(&reservations, &event.id).await?;
-    if found.is_none_or(|reservation| reservation.status != "held") {
+    if found.is_none_or(|reservation| reservation.status.as_deref() != Some("held")) {
         return Ok(Effects::new());
     }
     Ok(Effects::new().apply(reservations.item(&event.id).set("status", "expired")))
@@ -72,9 +73,17 @@ struct Tick {
 }
 oncebox::event!(Tick = "Tick", aggregate "Meter", id id);
 
+#[derive(Deserialize)]
+struct Meter {
+    is_running: Option<bool>,
+}
+
 const HOUR: Duration = Duration::from_secs(3600);
 
-async fn charge(event: Message<Tick>, meters: Table) -> Result<Effects, HandlerError> {
+async fn charge(event: Message<Tick>, reads: Reads, meters: Table) -> Result<Effects, HandlerError> {
+    let Some(Meter { is_running: Some(true) }) = reads.get_item(&meters, &event.id).await? else {
+        return Ok(Effects::new());
+    };
     let due = event.occurred_at().unwrap_or(event.now());
     let charged = meters.item(&event.id).add("hours", 1);
     Ok(Effects::new().apply(charged).schedule("hourly", due + HOUR, Tick::clone(&event)))
@@ -92,7 +101,8 @@ async fn poll(event: Message<Tick>, meters: Table) -> Result<Effects, HandlerErr
 #[test]
 fn one_timer_catches_up_and_the_other_skips() {
     let meters = |env: &Env| env.consumer("meters", env.table("METERS_TABLE", ["id"]));
-    let system = || Given::new().strict().table("meters", ["id"]).system().seeds([0]);
+    let meter = json!({ "id": "m-1", "is_running": true });
+    let system = || Given::new().strict().table("meters", ["id"]).put("meters", &meter).system().seeds([0]);
     let catching_up = system().function(move |env| meters(env).on(charge), Subscription::all());
     let skipping = system().function(move |env| meters(env).on(poll), Subscription::all());
     for (system, counter, ticks) in [(catching_up, "hours", 5), (skipping, "polls", 1)] {
@@ -159,5 +169,40 @@ fn a_payment_that_races_the_end_of_its_hold_is_booked_or_refunded() {
         shop.settle();
         let expected = if shop.quarantined().is_empty() { "paid" } else { "expired" };
         assert_eq!(shop.item("reservations", "r-1")["status"], expected);
+    });
+}
+
+#[test]
+fn a_deleted_reservation_stays_deleted_and_its_payment_is_refunded() {
+    Given::new()
+        .strict()
+        .table("reservations", ["id"])
+        .put("reservations", json!({ "id": "r-1", "version": 2 }))
+        .function(holds)
+        .when(&SeatsReserved { id: "r-1".into() })
+        .then_applied()
+        .when(&HoldEnded { id: "r-1".into() })
+        .then_applied()
+        .when(&PaymentReceived { id: "r-1".into() })
+        .then_quarantined(oncebox::quarantine::Reason::Permanent, "refund")
+        .then_item("reservations", ["r-1"], |item| assert!(!item.contains_key("status")));
+}
+
+#[test]
+fn the_timer_of_a_deleted_or_stopped_meter_ends() {
+    let meters = |env: &Env| env.consumer("meters", env.table("METERS_TABLE", ["id"])).on(charge);
+    let rows = [json!({ "id": "deleted", "version": 2 }), json!({ "id": "stopped", "is_running": false })];
+    let given = Given::new()
+        .strict()
+        .table("meters", ["id"])
+        .put("meters", &rows[0])
+        .put("meters", &rows[1]);
+    given.system().function(meters, ["Tick"]).seeds([0]).run(|shop| {
+        for id in ["deleted", "stopped", "unknown"] {
+            shop.publish(&Tick { id: id.into() });
+        }
+        shop.settle();
+        assert_eq!(shop.items("meters"), rows);
+        assert!(shop.kit().timers().is_empty());
     });
 }
