@@ -23,10 +23,13 @@ mod reads;
 mod requests;
 mod routes;
 mod saga;
+mod signed_calls;
 mod slack;
 mod tables;
 mod timers;
+mod unique;
 mod upsert;
+mod webhook;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -69,11 +72,14 @@ fn every_rust_example_is_part_of_this_test() {
     let sources: String = sources.iter().map(read).collect();
     let pages = files(&root, "md");
     assert!(pages.iter().any(|page| page.ends_with("docs/how-to/consumer.md")));
-    // The test of the starter compiles the examples of this page from its text.
-    for page in pages.iter().filter(|page| !page.ends_with("docs/how-to/webhook.md")) {
+    for page in &pages {
         for block in read(page).split("\n```rust").skip(1) {
             let (_, code) = block.split_once('\n').unwrap();
             let (code, _) = code.split_once("\n```").unwrap();
+            // The test of the starter compiles this example from its page, with the dependencies that the page adds.
+            if code.contains("oncebox::run(webhook)") {
+                continue;
+            }
             let is_here = (0..3).any(|levels| sources.contains(&indent(code, levels)));
             assert!(is_here, "{} has an example that is not in tests/docs:\n{code}", page.display());
         }

@@ -1,5 +1,6 @@
 use jiff::Timestamp;
 use oncebox::prelude::*;
+use oncebox::quarantine::Reason;
 use oncebox_testing::{Given, SqsMessage, Subscription};
 use serde_json::json;
 
@@ -14,7 +15,7 @@ struct App {
 
 #[derive(serde::Deserialize)]
 struct Account {
-    address: String,
+    address: Option<String>,
 }
 
 #[derive(serde::Serialize)]
@@ -26,8 +27,9 @@ struct Parcel {
 
 async fn ship(order: Message<OrderPlaced>, reads: Reads, app: App) -> Result<Effects, HandlerError> {
     let account: Option<Account> = reads.get_item(&app.accounts, &order.account_id).await?;
-    let account = account.ok_or(HandlerError::permanent("the account does not exist"))?;
-    let parcel = Parcel { order_id: order.order_id.clone(), position: 1, address: account.address };
+    let address = account.and_then(|account| account.address).filter(|address| !address.is_empty());
+    let address = address.ok_or(HandlerError::permanent("the account does not exist or has no address"))?;
+    let parcel = Parcel { order_id: order.order_id.clone(), position: 1, address };
     Ok(Effects::new()
         .apply(app.parcels.insert(&parcel))
         .apply(app.orders.item(&order.order_id).set("status", "shipped").if_eq("status", "paid"))
@@ -35,7 +37,8 @@ async fn ship(order: Message<OrderPlaced>, reads: Reads, app: App) -> Result<Eff
 }
 
 async fn charge(order: Message<OrderPlaced>, accounts: Table) -> Result<Effects, HandlerError> {
-    let debit = accounts.item(&order.account_id).subtract("balance_cents", order.amount_cents).if_exists();
+    let account = accounts.item(&order.account_id).if_some("name");
+    let debit = account.subtract("balance_cents", order.amount_cents);
     Ok(Effects::new().apply_or(debit, OnConditionFailed::Permanent("the account does not exist".into())))
 }
 
@@ -74,13 +77,17 @@ fn shipping(env: &Env) -> impl Function {
     env.consumer("shipping", App { accounts, orders, parcels }).on(ship)
 }
 
-#[test]
-fn each_paid_order_is_shipped_once() {
-    let given = Given::new()
+fn given() -> Given {
+    Given::new()
         .strict()
         .table("accounts", ["account_id"])
         .table("orders", ["order_id"])
         .table("parcels", ["order_id", "position"])
+}
+
+#[test]
+fn each_paid_order_is_shipped_once() {
+    let given = given()
         .put("accounts", json!({ "account_id": "a-1", "address": "Main Street 1" }))
         .put("orders", json!({ "order_id": "o-1", "status": "paid" }))
         .put("orders", json!({ "order_id": "o-2", "status": "paid" }));
@@ -92,4 +99,32 @@ fn each_paid_order_is_shipped_once() {
         assert_eq!(shop.item("accounts", "a-1")["parcels"], 2);
         assert_eq!(shop.items("parcels").len(), 2);
     });
+}
+
+fn order_of(account: &str) -> OrderPlaced {
+    OrderPlaced { order_id: "o-1".into(), account_id: account.into(), amount_cents: 1 }
+}
+
+#[test]
+fn no_parcel_goes_to_an_account_without_an_address() {
+    given()
+        .put("accounts", json!({ "account_id": "deleted", "version": 2 }))
+        .put("accounts", json!({ "account_id": "null", "address": null }))
+        .put("accounts", json!({ "account_id": "empty", "address": "" }))
+        .put("orders", json!({ "order_id": "o-1", "status": "paid" }))
+        .function(shipping)
+        .when_batch(&["deleted", "null", "empty", "unknown"].map(order_of))
+        .then_verdicts(["permanent"; 4]);
+}
+
+#[test]
+fn a_tombstone_is_not_charged() {
+    given()
+        .put("accounts", json!({ "account_id": "deleted", "version": 2 }))
+        .put("accounts", json!({ "account_id": "new", "name": "", "balance_cents": null }))
+        .function(|env| env.consumer("charges", env.table("ACCOUNTS_TABLE", ["account_id"])).on(charge))
+        .when(&order_of("deleted"))
+        .then_quarantined(Reason::Permanent, "does not exist")
+        .when(&order_of("new"))
+        .then_has("accounts", "new", json!({ "balance_cents": -1 }));
 }

@@ -1,0 +1,116 @@
+//! The recipe "Keep a value unique" of docs/how-to/tables.md.
+
+use axum::extract::{Path, State};
+use axum::response::Response;
+use axum::{Json, Router, routing::post};
+use oncebox::prelude::*;
+use oncebox_testing::{Given, HttpRequest, Run, System};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+#[derive(Deserialize)]
+struct User {
+    email: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Claim {
+    owner: String,
+}
+
+fn address(user: &User) -> Option<String> {
+    Some(user.email.as_ref()?.trim().to_lowercase()).filter(|email| !email.is_empty())
+}
+
+async fn set_email(commit: Commit, app: State<Table>, Path(id): Path<String>, user: Json<User>) -> Response {
+    let decide = async |reads: Reads| {
+        let old = reads.get_item(&app, (&id, "USER")).await?.as_ref().and_then(address);
+        let new = address(&user);
+        let mut transaction = Transaction::new();
+        if let Some(old) = old.filter(|old| Some(old) != new.as_ref()) {
+            let claim: Option<Claim> = reads.get_item(&app, (&old, "EMAIL")).await?;
+            if claim.is_some_and(|claim| claim.owner == id) {
+                transaction = transaction.apply(app.item((&old, "EMAIL")).delete());
+            }
+        }
+
+        let row = app.item((&id, "USER"));
+        let Some(new) = new else { return Ok((transaction.apply(row.remove("email")), ())) };
+        let claim: Option<Claim> = reads.get_item(&app, (&new, "EMAIL")).await?;
+        if claim.is_some_and(|claim| claim.owner != id) {
+            return Err(ApiError::new(409, "the address is taken"));
+        }
+        let claim = app.item((&new, "EMAIL")).set("owner", &id);
+        Ok((transaction.apply(claim).apply(row.set("email", &new)), ()))
+    };
+    commit.run(decide).await
+}
+
+fn users(env: &Env) -> impl Function {
+    let routes = Router::new().route("/{id}", post(set_email));
+    env.router("users", routes.with_state(env.table("APP_TABLE", ["pk", "sk"])))
+}
+
+/// Returns a system with users who have no claims yet.
+fn system(users: &[(&str, Option<&str>)]) -> System {
+    let given = Given::new().strict().table("app", ["pk", "sk"]);
+    let rows = users
+        .iter()
+        .map(|(id, email)| json!({"pk": id, "sk": "USER", "email": email, "rating": 4.5}));
+    rows.fold(given, |given, row| given.put("app", row)).system().seeds([0])
+}
+
+/// Sends the users' new addresses at the same time, and returns the statuses.
+fn set(run: &mut Run, changes: &[(&str, Option<&str>)]) -> Vec<u16> {
+    let requests = Vec::from_iter(changes.iter().map(|(id, email)| {
+        let key = run.kit().database().new_id().to_string();
+        HttpRequest::post(format!("/{id}"), json!({"email": email})).key(key)
+    }));
+    run.requests_at_once(users, requests).iter().map(|response| response.status()).collect()
+}
+
+/// Returns the owner of each claimed address.
+fn claims(run: &Run) -> Value {
+    let rows = run.items("app");
+    let claims = rows.iter().filter(|row| row["sk"] == "EMAIL");
+    claims.map(|claim| (claim["pk"].as_str().unwrap(), claim["owner"].clone())).collect()
+}
+
+#[test]
+fn only_one_of_two_concurrent_users_gets_an_address() {
+    system(&[]).crash_at_every_request().run(|run| {
+        let (winner, loser) = match set(run, &[("a", Some("jo@x.test")), ("b", Some(" Jo@X.test"))])[..] {
+            [200, 409] => ("a", "b"),
+            [409, 200] => ("b", "a"),
+            ref other => panic!("{other:?}"),
+        };
+        assert_eq!(claims(run), json!({"jo@x.test": winner}));
+        assert!(run.item("app", (loser, "USER")).is_null());
+    });
+}
+
+#[test]
+fn concurrent_changes_of_one_user_leave_one_claim_and_no_address_leaves_none() {
+    system(&[("a", None)]).run(|run| {
+        for nothing in [None, Some(""), Some(" ")] {
+            assert_eq!(set(run, &[("a", Some("1@x.test")), ("a", Some("2@x.test"))]), [200, 200]);
+            let user = run.item("app", ("a", "USER"));
+            assert_eq!(claims(run), json!({user["email"].as_str().unwrap(): "a"}));
+
+            assert_eq!(set(run, &[("a", nothing)]), [200]);
+            assert_eq!(run.items("app"), [json!({"pk": "a", "sk": "USER", "rating": 4.5})]);
+        }
+    });
+}
+
+#[test]
+fn old_users_get_their_claims_through_the_route_and_release_only_their_own() {
+    let old = [("a", Some("Jo@X.test")), ("b", Some("jo@x.test")), ("c", Some("")), ("d", None)];
+    system(&old).run(|run| {
+        for _ in 0..2 {
+            assert_eq!(old.map(|user| set(run, &[user])[0]), [200, 409, 200, 200]);
+        }
+        assert_eq!(set(run, &[("b", Some("b@x.test"))]), [200]);
+        assert_eq!(claims(run), json!({"jo@x.test": "a", "b@x.test": "b"}));
+    });
+}
