@@ -13,11 +13,14 @@ struct Charge {
 pub fn payments(env: &Env) -> impl Function {
     // The provider can report one charge in two events with different ids.
     let id = decode::join(["/type", "/data/object/id"]);
-    let webhook = decode::json("/paylane").id(id).event_type("/type");
-    let webhook = webhook.subject("/data/object/id").time("/created");
+    let webhook = decode::json("/paylane").event_type("/type");
+    let webhook = webhook.time("/created").data("/data/object");
     env.consumer("payments", Tables::new(env))
-        .decode(webhook.data("/data/object"))
+        .decode(webhook.clone().id(id).subject("/data/object/id"))
+        // The second decoder gets only the objects without an id, such as a balance.
+        .decode(webhook.id("/id"))
         .on_type("charge.succeeded", book)
+        .ignore(["balance.available"])
 }
 
 async fn book(charge: Message<Charge>, reads: Reads, tables: Tables) -> Result<Effects, Error> {

@@ -9,7 +9,22 @@ pub struct Reservation {
     pub status: String,
 }
 
+/// The tombstone of a deleted concert has no organiser.
 #[derive(serde::Deserialize)]
+pub struct ConcertRow {
+    available: Option<u32>,
+    organiser_id: Option<String>,
+}
+
+impl ConcertRow {
+    pub fn live(self) -> Option<Concert> {
+        Some(Concert {
+            available: self.available.unwrap_or(0),
+            organiser_id: self.organiser_id.filter(|id| !id.is_empty())?,
+        })
+    }
+}
+
 pub struct Concert {
     pub available: u32,
     pub organiser_id: String,
@@ -32,7 +47,8 @@ impl Tables {
     }
 
     pub async fn concert(&self, reads: &Reads, id: &str) -> Result<Concert, HandlerError> {
-        let concert = reads.get_item(&self.concerts, id).await?;
+        let row = reads.get_item(&self.concerts, id).await?;
+        let concert = row.and_then(ConcertRow::live);
         concert.ok_or(HandlerError::permanent("the concert does not exist"))
     }
 

@@ -265,3 +265,37 @@ fn a_mail_is_not_sent_twice() {
     .redelivered();
     assert_eq!(provider.requests().len(), 1);
 }
+
+#[test]
+fn a_concert_without_an_organiser_takes_no_reservation() {
+    for concert in [
+        json!({ "concert_id": "c-1", "version": 2 }),
+        json!({ "concert_id": "c-1", "available": 3, "organiser_id": null }),
+        json!({ "concert_id": "c-1", "available": 3, "organiser_id": "" }),
+    ] {
+        tables(3)
+            .put("concerts", concert)
+            .producer_function(reserve)
+            .when_requested(post("key-1", order(2)))
+            .then_status(404)
+            .then_nothing_written();
+    }
+}
+
+#[test]
+fn a_balance_is_ignored_and_a_charge_without_a_reference_needs_a_person() {
+    let webhook = |kind: &str, object: Value| {
+        let body = json!({
+            "id": "evt_1", "type": kind, "created": 1_800_000_000, "data": { "object": object },
+        });
+        SqsMessage::body(body.to_string())
+    };
+    let charge = json!({ "id": "ch_1", "amount": 9000, "reference": null });
+    tables(3)
+        .function(payments)
+        .when(webhook("balance.available", json!({ "available": [] })))
+        .then_unhandled()
+        .then_retried([])
+        .when(webhook("charge.succeeded", charge))
+        .then_quarantined(Reason::Malformed, "reference");
+}
