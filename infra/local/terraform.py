@@ -50,7 +50,7 @@ class Configuration:
 
     def run(self, command: str, *arguments: str) -> str:
         """Returns the output of a command that must succeed."""
-        done = self._call(command, "-no-color", *arguments)
+        done = self._call(command, *arguments, "-no-color")
         if done.returncode:
             raise RuntimeError(f"{self._program.name} {command} failed in {self.folder}:\n{done.stdout[-4000:]}{done.stderr}")
         return done.stdout
@@ -61,8 +61,7 @@ class Configuration:
 
     def apply(self, *arguments: str) -> list[Json]:
         """Returns the messages of an apply that must succeed."""
-        # The provider waits 25 seconds for each queue.
-        messages = self._messages("apply", "-auto-approve", "-parallelism=30", *arguments)
+        messages = self._messages("apply", "-auto-approve", *arguments)
         if failures := errors(messages):
             raise RuntimeError("\n".join([f"{self._program.name} apply failed in {self.folder}", *map(describe, failures)]))
         return messages

@@ -1,18 +1,15 @@
 """`make check-terraform`: several consumers from one `for_each`, as docs/how-to/terraform.md describes it."""
 
 import json
-import os
-import re
 import tempfile
 import unittest
 from pathlib import Path
 
-from bootstrap import LOCAL, ROOT
+from bootstrap import LOCAL
+from manual import BUSINESS, CONSUMER, FUNCTION, STAGE, with_local_modules
 from oncebox_dev.emulator import Emulator
-from terraform import FOLDER, Configuration
+from terraform import Configuration
 
-STAGE, CONSUMER, FUNCTION = re.findall(r"(?ms)^```hcl\n(.*?)^```", (ROOT / "docs/how-to/terraform.md").read_text())[:3]
-BUSINESS = Path(__file__).with_name("business.tftpl").read_text()
 INTERFACE = """
 variable "stage" {}
 variable "shared" {}
@@ -31,8 +28,7 @@ SUBSCRIPTIONS = 'module.consumer["billing"].subscription, module.consumer["shipp
 
 def write(folder: Path, text: str) -> None:
     folder.mkdir(exist_ok=True)
-    local = re.sub(r"git::URL//infra/terraform(.*)\?ref=REV", rf"{os.path.relpath(FOLDER, folder)}\1", text)
-    (folder / "main.tf").write_text(local.replace("target/lambda/billing/bootstrap.zip", "main.tf"))
+    (folder / "main.tf").write_text(with_local_modules(text, folder).replace("target/lambda/billing/bootstrap.zip", "main.tf"))
 
 
 class ForEach(unittest.TestCase):

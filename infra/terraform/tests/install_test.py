@@ -1,7 +1,6 @@
 """`make check-terraform`: the modules of the last commit, from a git URL outside the checkout, with real functions."""
 
 import json
-import re
 import subprocess
 import tempfile
 import time
@@ -16,15 +15,13 @@ import terraform_example
 from auditor.observe import scan
 from bootstrap import LOCAL, ROOT
 from companions import Provider
+from manual import BUSINESS, CONSUMER, FUNCTION, STAGE
 from oncebox_dev.clients import clients, depth
 from oncebox_dev.emulator import ARCHITECTURE, Emulator, http, variables
 from oncebox_dev.permissions import Decisions
 from terraform import FOLDER, Configuration
 from up import BINARIES
 
-SAMPLES = re.findall(r"^```hcl\n(.*?)^```", (ROOT / "docs/how-to/terraform.md").read_text(), re.MULTILINE | re.DOTALL)
-STAGE, CONSUMER, FUNCTION = SAMPLES[:3]
-BUSINESS = Path(__file__).with_name("business.tftpl").read_text()
 PATIENCE_SECONDS = 600
 
 
@@ -37,7 +34,7 @@ def order_placed(sku: str = "sku-01") -> dict:
 
 class Install(unittest.TestCase):
     def setUp(self):
-        self.emulator = self.enterContext(Emulator(LOCAL, longest_retry_delay=5))
+        self.emulator = self.enterContext(Emulator(LOCAL))
         self.aws = clients(self.emulator.endpoint)
         self.pool = self.enterContext(ThreadPoolExecutor())
 

@@ -7,25 +7,22 @@ import zipfile
 from pathlib import Path
 
 from bootstrap import LOCAL, ROOT
-from for_each_test import BUSINESS, CONSUMER, FUNCTION, STAGE, write
+from for_each_test import write
+from manual import BUSINESS, CONSUMER, FUNCTION, STAGE
 from oncebox_dev.clients import clients
-from oncebox_dev.emulator import OPERATOR, SECRET_ACCESS_KEY, Emulator
-from oncebox_dev.permissions import create_operator_role
+from oncebox_dev.emulator import Emulator
+from stage import deploy_as_administrator
 from terraform import Configuration
 
 [UNPROTECTED] = re.findall(r"`shared = (.*?)`", (ROOT / "docs/how-to/changes.md").read_text())
 WITHOUT_CONSUMER = STAGE.replace("module.billing.subscription", "")
-# The emulator does not check the account's root, which deploys by default.
-AS_ROLE = f'provider "aws" {{\n access_key = "{OPERATOR}"\n secret_key = "{SECRET_ACCESS_KEY}"\n}}'
 
 
 class Removal(unittest.TestCase):
     def setUp(self):
         endpoint = self.enterContext(Emulator(LOCAL)).endpoint
         self.aws, self.folder = clients(endpoint), Path(self.enterContext(tempfile.TemporaryDirectory()))
-        create_operator_role(self.aws)
-        self.aws["iam"].attach_role_policy(RoleName=OPERATOR, PolicyArn="arn:aws:iam::aws:policy/AdministratorAccess")
-        (self.folder / "role_override.tf").write_text(AS_ROLE)
+        deploy_as_administrator(self.aws, self.folder)
         with zipfile.ZipFile(self.folder / "code.zip", "w") as archive:
             archive.writestr("bootstrap", "")
         write(self.folder, STAGE + CONSUMER + FUNCTION + BUSINESS)

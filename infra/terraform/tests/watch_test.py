@@ -15,7 +15,8 @@ import orders
 import terraform_example
 from auditor.observe import scan
 from bootstrap import LOCAL, ROOT
-from install_test import BUSINESS, CONSUMER, FUNCTION, STAGE, order_placed
+from install_test import order_placed
+from manual import BUSINESS, CONSUMER, FUNCTION, STAGE
 from oncebox_dev.clients import clients
 from oncebox_dev.emulator import NO_REAL_CREDENTIALS
 from terraform import Configuration, program
@@ -70,7 +71,7 @@ class Watch(unittest.TestCase):
             Configuration(self.folder, endpoint)
             (self.folder / "emulator.tf.json").unlink()
             settings = {"TF_CLI_CONFIG_FILE": str(file)} if (file := self.folder / "tofurc").exists() else {}
-            terraform = self.shell.export(TF_VAR_stage="local", TF_CLI_ARGS_apply="-auto-approve -no-color -parallelism=30", **settings)
+            terraform = self.shell.export(TF_VAR_stage="local", TF_CLI_ARGS_apply="-auto-approve -no-color", **settings)
             apply = source + documented(PAGE, "terraform apply").replace("terraform init\n", "")
 
             terraform.run(apply)
