@@ -3,10 +3,10 @@
 use std::io;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tokio::task::JoinHandle;
 
 use crate::layout::for_stderr;
@@ -17,6 +17,9 @@ use crate::wording;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// How often a long read prints a line, if no terminal shows its counter.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Draws all bars. Two that drew themselves at the same time would leave a line behind.
+static TERMINAL: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 
 tokio::task_local! {
     static BROWSER: Arc<Browser>;
@@ -111,9 +114,7 @@ fn remainder(rows: usize, expected: usize, elapsed: Duration) -> String {
 /// Prints a line that stays, unless the work is for a browser.
 pub(crate) fn note(text: &str) {
     if BROWSER.try_with(|_| ()).is_err() {
-        // On a terminal, the line replaces a counter, which is then drawn again below it.
-        let erase_line = if ProgressDrawTarget::stderr().is_hidden() { "" } else { "\r\x1b[2K" };
-        eprintln!("{erase_line}{}", for_stderr(&text!("note: {text}")));
+        TERMINAL.suspend(|| eprintln!("{}", for_stderr(&text!("note: {text}"))));
     }
 }
 
@@ -123,15 +124,12 @@ pub(crate) fn working(total: usize) -> ProgressBar {
 }
 
 fn bar(length: Option<u64>, template: &str) -> ProgressBar {
-    let browser = BROWSER.try_with(Arc::clone).ok();
-    let target = if browser.is_some() { ProgressDrawTarget::hidden() } else { ProgressDrawTarget::stderr() };
-    let bar = ProgressBar::with_draw_target(length, target);
+    let bar = ProgressBar::with_draw_target(length, ProgressDrawTarget::hidden());
     if let Ok(style) = ProgressStyle::with_template(template) {
         bar.set_style(style);
     }
-    if let Some(browser) = browser {
-        browser.bars.lock().unwrap_or_else(PoisonError::into_inner).push(bar.clone());
-    }
+    let Ok(browser) = BROWSER.try_with(Arc::clone) else { return TERMINAL.add(bar) };
+    browser.bars.lock().unwrap_or_else(PoisonError::into_inner).push(bar.clone());
     bar
 }
 
