@@ -40,6 +40,13 @@ async function listed(name) {
   return (await page.getByRole("region", { name }).getByRole("link").allInnerTexts()).toSorted();
 }
 
+async function copyFirstCommand(expected) {
+  await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
+  await person.press("button", "Copy");
+  assert.equal(await page.evaluate(() => navigator.clipboard.readText()), expected);
+  assert.equal(await page.locator(".command code").first().innerText(), expected);
+}
+
 async function seeAProblemArrive() {
   await person.waitFor("Nothing needs a person");
   await page.getByLabel("Last hour").press("ArrowRight");
@@ -102,6 +109,7 @@ async function discardFinally(first, refused, third, mail) {
 async function resolve([sent, notSent]) {
   await person.search(`order-${sent}`, "The chain stopped at notification");
   await person.inspect("story");
+  await copyFirstCommand(`oncebox quarantine resolve ${sent} --consumer notification --executed --status 200`);
   await person.follow("button", "The call was carried out", "resolve: 1 of 1 message");
   await select(notSent);
   await person.press("button", "Resolve…");

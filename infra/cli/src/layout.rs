@@ -1,11 +1,10 @@
-//! Fits sentences to the terminal. A command is never broken, so that it can be copied as one line.
+//! Fits sentences to the terminal. A command has a line of its own and is never broken, so that it can be pasted.
 //!
-//! Output that goes to a file or a pipe is not wrapped, so that scripts can search it.
+//! Sentences that go to a file or a pipe are not wrapped, so that scripts can search them.
 
 use comfy_table::Table;
 
 use crate::text::{Part, Text};
-use crate::wording::printable;
 
 /// Deep in a tree or on a narrow terminal, a line still gets this many characters.
 const MIN_TEXT: usize = 20;
@@ -39,6 +38,18 @@ impl Layout {
     }
 
     fn fill(self, first: &str, further: &str, pieces: &[Piece]) -> String {
+        let (mut filled, mut prefix) = (String::new(), first);
+        for (index, run) in pieces.chunk_by(|one, next| !one.is_command && !next.is_command).enumerate() {
+            if index > 0 {
+                (filled, prefix) = (format!("{}\n", filled.trim_end()), further);
+            }
+            filled += &self.fill_run(prefix, further, run);
+        }
+        if pieces.is_empty() { first.to_owned() } else { filled }
+    }
+
+    /// Lays out one command, or the words between two commands.
+    fn fill_run(self, first: &str, further: &str, pieces: &[Piece]) -> String {
         let room =
             |prefix: &str| self.width.map_or(usize::MAX, usize::from).saturating_sub(length(prefix)).max(MIN_TEXT);
         let text = String::from_iter(pieces.iter().map(|piece| piece.text.as_str()));
@@ -47,9 +58,9 @@ impl Layout {
         }
 
         let (mut lines, mut prefix, mut line) = (Vec::new(), first, String::new());
-        for Piece { text: piece, begins_line } in pieces {
+        for Piece { text: piece, .. } in pieces {
             let is_full = length(&line) + length(piece.trim_end()) > room(prefix);
-            let is_break = is_full || line.ends_with("; ") || *begins_line;
+            let is_break = is_full || line.ends_with("; ");
             if is_break && !line.is_empty() && !piece.trim().is_empty() {
                 lines.push(format!("{prefix}{}", std::mem::take(&mut line).trim_end()));
                 prefix = further;
@@ -74,21 +85,25 @@ pub(crate) fn least_width(text: &Text) -> usize {
 /// A word or a command, with the space after it.
 struct Piece {
     text: String,
-    begins_line: bool,
+    is_command: bool,
 }
 
 /// Makes a text printable, and splits it where a line can end.
 fn pieces(text: &Text) -> Vec<Piece> {
     let mut pieces = Vec::<Piece>::new();
-    let mut add = |text: &str, begins_line| match pieces.last_mut() {
-        Some(last) if !last.text.ends_with(' ') => last.text += text,
-        _ => pieces.push(Piece { text: text.to_owned(), begins_line }),
+    let mut add = |text: &str, is_command: bool| match pieces.last_mut() {
+        // The end of the command's line replaces the punctuation.
+        Some(last) if last.is_command && matches!(text, " " | ", " | "; ") => {}
+        Some(last) if !last.text.ends_with(' ') && !last.is_command && !is_command => last.text += text,
+        _ => pieces.push(Piece { text: text.to_owned(), is_command }),
     };
     for part in text.parts() {
-        let shown = printable(part);
+        let shown = part.shown();
         match part {
-            Part::Words(_) => shown.split_inclusive(' ').for_each(|word| add(word, false)),
-            Part::Command(..) => add(&shown, true),
+            Part::Words(_) | Part::Caption(..) => shown.split_inclusive(' ').for_each(|word| add(word, false)),
+            Part::Command(_) => add(&shown, true),
+            Part::InBackticks(command) if command.has_values() => add(&command.line(), true),
+            Part::Comment(_) => {}
             Part::InBackticks(_) | Part::Unbroken(_) => add(&shown, false),
         }
     }
@@ -106,6 +121,16 @@ mod tests {
     use crate::text::text;
 
     #[test]
+    fn a_command_has_its_own_line_and_only_json_has_its_comment() {
+        let status = || Suggest::Status.within(&Options::NONE);
+        for layout in [Some(80), None].map(|width| Layout { width }) {
+            assert_eq!(layout.paragraph(&(text!("see: ") + status())), "see:\n  oncebox status");
+            assert_eq!(layout.paragraph(&status().which("shows why")), "this shows why:\n  oncebox status");
+        }
+        assert_eq!(serde_json::json!(status().which("shows why")), "oncebox status   # shows why");
+    }
+
+    #[test]
     fn sentences_wrap_and_commands_do_not() {
         let trace = || Suggest::Trace.of("a`; b", &Options::NONE.with("stack", "shop"));
         for (text, expected) in [
@@ -113,15 +138,16 @@ mod tests {
             (text!("  the queue has äöü waiting messages"), "  the queue has äöü\n    waiting messages"),
             (text!("it is gone; create it again"), "it is gone;\n  create it again"),
             (text!("  ") + trace(), "  oncebox trace 'a`; b' --stack shop"),
-            (text!("see: ") + trace(), "see:\n  oncebox trace 'a`; b' --stack shop"),
             (
                 text!("run ") + trace().in_backticks() + ", and wait",
-                "run\n  `oncebox trace 'a`; b' --stack shop`,\n  and wait",
+                "run\n  oncebox trace 'a`; b' --stack shop\n  and wait",
             ),
             (text!("error: aws said that this is no command"), "error: aws said that\n  this is no command"),
         ] {
             assert_eq!(Layout { width: Some(24) }.paragraph(&text), expected);
-            assert_eq!(Layout { width: None }.paragraph(&text), text.to_string());
         }
+        let sentence =
+            text!("the queue has waiting messages; ") + Suggest::Status.within(&Options::NONE).in_backticks();
+        assert_eq!(Layout { width: None }.paragraph(&sentence), sentence.to_string());
     }
 }

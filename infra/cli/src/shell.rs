@@ -129,6 +129,11 @@ impl Command {
         Self { options: self.options.and(more), ..self }
     }
 
+    /// Returns whether it is a command of this tool with ids or names, which a person pastes instead of typing it.
+    pub(crate) fn has_values(&self) -> bool {
+        matches!(self.program, Program::Oncebox(_)) && !(self.operands.is_empty() && self.options.0.is_empty())
+    }
+
     /// Returns what to type. `--` must precede an operand that begins with a hyphen.
     pub(crate) fn line(&self) -> String {
         let Self { options, scope, .. } = self;
@@ -215,7 +220,8 @@ impl Display for Options {
 /// Quotes a word for the shell, because an event id can contain anything.
 pub(crate) fn quoted(word: &str) -> String {
     let is_plain = |char: char| char.is_ascii_alphanumeric() || "-_./:@%+=".contains(char);
-    if !word.is_empty() && word.chars().all(is_plain) {
+    // zsh replaces `=name` by the path of that program.
+    if !word.is_empty() && !word.starts_with('=') && word.chars().all(is_plain) {
         word.to_owned()
     } else if word.chars().any(is_unprintable) {
         // The command must work although the terminal does not get these characters.
@@ -242,7 +248,7 @@ mod tests {
 
     #[test]
     fn suggested_commands_cannot_contain_others() {
-        assert_eq!(quoted("0194-a"), "0194-a");
+        assert_eq!(["0194-a", "a=", "=a"].map(quoted), ["0194-a", "a=", "'=a'"]);
         assert_eq!(quoted("/shop#4 $(x)"), "'/shop#4 $(x)'");
         assert_eq!(quoted("a'; x"), r"'a'\''; x'");
     }

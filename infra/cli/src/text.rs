@@ -1,7 +1,9 @@
 //! A line of an answer, which knows where its commands are.
 //!
-//! Join the parts with `+`, as in `text!("{name} is paused; run: ") + resume`. The terminal then keeps the command on one
-//! line, and the page can offer to copy it. JSON has the line as one string.
+//! Join the parts with `+`, as in `text!("{name} is paused; run: ") + resume`. The terminal then gives the command a
+//! line of its own, and the page can offer to copy it. JSON has the line as one string.
+//!
+//! An interactive zsh passes a comment on as arguments. So people read a caption above the command, and only JSON has comments.
 
 use std::cmp::Ordering;
 use std::fmt::{self, Debug, Display};
@@ -10,6 +12,7 @@ use std::ops::Add;
 use serde::{Serialize, Serializer};
 
 use crate::shell::Command;
+use crate::wording::printable;
 
 /// Formats words as a [`Text`].
 macro_rules! text {
@@ -23,9 +26,13 @@ pub(crate) struct Text(Vec<Part>);
 #[derive(Clone)]
 pub(crate) enum Part {
     Words(String),
-    /// A command at the end of a line, with its comment.
-    Command(Command, Option<String>),
-    /// A command in the middle of a sentence.
+    /// A command at the end of a line.
+    Command(Command),
+    /// What people read before the command. A step has a number.
+    Caption(Option<usize>, String),
+    /// What JSON has after the command.
+    Comment(String),
+    /// A command in the middle of a sentence. If it has values, the terminal still gives it a line of its own.
     InBackticks(Command),
     /// Something else that must not be wrapped, such as a command that was recorded.
     Unbroken(String),
@@ -40,12 +47,38 @@ impl Text {
         &self.0
     }
 
-    /// Returns the command without its comment, if the line has nothing else.
+    /// Returns the command, if the line has nothing else but its caption and its comment.
     pub(crate) fn as_command(&self) -> Option<&Command> {
-        match self.parts() {
-            [Part::Command(command, _)] => Some(command),
+        let mut parts = self.0.iter().filter(|part| !matches!(part, Part::Caption(..) | Part::Comment(_)));
+        match (parts.next(), parts.next()) {
+            (Some(Part::Command(command)), None) => Some(command),
             _ => None,
         }
+    }
+
+    /// Returns the caption of a command that stands alone.
+    pub(crate) fn caption(words: &str) -> Self {
+        Self(vec![Part::Caption(None, format!("{words}: "))])
+    }
+
+    /// Returns the caption of one of several steps, all of which are needed.
+    pub(crate) fn step(number: usize, words: &str) -> Self {
+        Self(vec![Part::Caption(Some(number), format!("{words}: "))])
+    }
+
+    /// Returns a step that has no command.
+    pub(crate) fn step_by_hand(number: usize, words: &str) -> Self {
+        Self(vec![Part::Caption(Some(number), words.to_owned())])
+    }
+
+    /// Returns the caption of the first of several alternatives.
+    pub(crate) fn either(words: &str) -> Self {
+        Self::caption(&format!("EITHER {words}"))
+    }
+
+    /// Returns the caption of an alternative to what precedes it.
+    pub(crate) fn or(words: &str) -> Self {
+        Self::caption(&format!("OR {words}"))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -58,8 +91,14 @@ impl Text {
 }
 
 impl Command {
-    pub(crate) fn comment(self, comment: impl Into<String>) -> Text {
-        Text(vec![Part::Command(self, Some(comment.into()))])
+    /// Adds a comment for JSON. People do not see it, so the command also needs a caption.
+    pub(crate) fn comment(self, comment: &str) -> Text {
+        Text(vec![Part::Command(self), Part::Comment(comment.to_owned())])
+    }
+
+    /// Says what the command does, such as "shows the late timers", in both caption and comment.
+    pub(crate) fn which(self, does: &str) -> Text {
+        Text::caption(&format!("this {does}")) + self.comment(does)
     }
 
     pub(crate) fn in_backticks(self) -> Text {
@@ -69,7 +108,7 @@ impl Command {
 
 impl From<Command> for Text {
     fn from(command: Command) -> Self {
-        Self(vec![Part::Command(command, None)])
+        Self(vec![Part::Command(command)])
     }
 }
 
@@ -106,12 +145,26 @@ impl<T: Into<Self>> Add<T> for Text {
     }
 }
 
+impl Part {
+    /// Returns what terminal and page show.
+    pub(crate) fn shown(&self) -> String {
+        match self {
+            Self::Caption(Some(step), words) => printable(&format!("{step}. {words}")),
+            Self::Caption(None, words) => printable(words),
+            Self::Comment(_) => String::new(),
+            Self::Words(_) | Self::Command(_) | Self::InBackticks(_) | Self::Unbroken(_) => printable(self),
+        }
+    }
+}
+
+/// Writes what JSON has.
 impl Display for Part {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Words(text) | Self::Unbroken(text) => out.write_str(text),
-            Self::Command(command, None) => out.write_str(&command.line()),
-            Self::Command(command, Some(comment)) => write!(out, "{}   # {comment}", command.line()),
+            Self::Command(command) => out.write_str(&command.line()),
+            Self::Caption(..) => Ok(()),
+            Self::Comment(comment) => write!(out, "   # {comment}"),
             Self::InBackticks(command) => write!(out, "`{}`", command.line()),
         }
     }

@@ -4,6 +4,17 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+/// How the library ends the stored error of a message with several events. A test compares the two.
+pub(crate) const SEVERAL_EVENTS: &str =
+    "later ones may have failed too, so do not discard it, but correct or remove this event and redrive the rest";
+/// What is said with each discard of such a message.
+pub(crate) const DISCARD_COVERS_ALL: &str = "a discard covers all unfinished events of a message";
+
+/// Returns a stored error for people. Its advice is older than the final discard, but rows are recognised by it.
+pub(crate) fn stored_error(error: &str) -> String {
+    error.replace(SEVERAL_EVENTS, "later ones may have failed too")
+}
+
 /// Replaces control characters, because ids and errors can contain commands for the terminal. A line break could add a line
 /// that looks like advice of this tool.
 pub(crate) fn printable(text: &(impl ToString + ?Sized)) -> String {

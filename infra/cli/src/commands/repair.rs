@@ -14,12 +14,13 @@ use crate::deployment::queue::{self, Queue};
 use crate::deployment::system::{Function, System};
 use crate::shell::{Command, Options, Suggest};
 use crate::text::{Text, text};
-use crate::wording::count;
+use crate::wording::{DISCARD_COVERS_ALL, count};
 
-/// SNS and EventBridge keep no history of their subscriptions.
-pub(crate) const ONLY_LOOKS_LOST: &str = "If the consumer has subscribed later or its filter was widened, earlier events only look lost, and a replay would apply them. To leave them out, set --from to the time of that change plus 15 minutes, for which SNS can keep an old filter.";
+/// SNS and EventBridge keep no history of their subscriptions, and nothing records the earlier name of a consumer.
+pub(crate) const ONLY_LOOKS_LOST: &str = "If the consumer has subscribed later or its filter was widened, earlier events only look lost, and a replay would apply them. To leave them out, set --from to the time of that change plus 15 minutes, for which SNS can keep an old filter. If the consumer was renamed, what it applied under its earlier name looks lost too, and a replay would apply that twice.";
 
-/// A command that is right only if something holds that a person must confirm. It never stands in `next`, which scripts run unread.
+/// A command that is right only if something holds that a person must confirm. It never stands in `next`, whose
+/// replays a script can run.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) struct Conditional {
     /// Completes "Only if".
@@ -35,18 +36,31 @@ impl Conditional {
         Self { condition: condition.into(), command, save_body: None }
     }
 
-    /// Returns what to type, in its order.
-    pub(crate) fn lines(&self) -> Vec<Text> {
-        let Self { command, save_body, .. } = self.clone();
-        match save_body {
-            Some(show) => {
-                vec![
-                    show.comment("first save this output"),
-                    command.comment("do the work only after this has succeeded"),
-                ]
-            }
-            None => vec![command.into()],
+    /// Adds what a discard covers, if that can be more than the event that it names.
+    pub(crate) fn covering(mut self, has_several_events: bool) -> Self {
+        if has_several_events {
+            self.condition += &format!("; note that {DISCARD_COVERS_ALL}");
         }
+        self
+    }
+
+    /// Returns each condition as a title, with what to do in its order.
+    pub(crate) fn sections<'a>(all: impl IntoIterator<Item = &'a Self>) -> Vec<(String, Vec<Text>)> {
+        let section = |same: &[&Self]| Some((format!("Only if {}", same.first()?.condition), Self::lines(same)));
+        Vec::from_iter(all).chunk_by(|one, other| one.condition == other.condition).filter_map(section).collect()
+    }
+
+    fn lines(same: &[&Self]) -> Vec<Text> {
+        let commands = same.iter().map(|one| Text::from(one.command.clone()));
+        let saves = Text::join(same.iter().filter_map(|one| one.save_body.clone().map(Text::from)), "");
+        if saves.is_empty() {
+            return commands.collect();
+        }
+        vec![
+            Text::step(1, "save this output, because the discard deletes the body") + saves,
+            Text::step(2, "stop every copy, which cannot be undone") + Text::join(commands, ""),
+            Text::step_by_hand(3, "do the work only after the discard has succeeded"),
+        ]
     }
 }
 
@@ -88,9 +102,15 @@ impl<'a> MissingEvents<'a> {
 
 /// Returns the commands that start a paused consumer again.
 pub(crate) fn resume(consumer: &str, is_restored: bool, scope: &Options) -> Vec<Text> {
-    let check =
-        is_restored.then(|| Suggest::RestoreDryRun.within(scope).comment("resume when no event is left to redo"));
-    check.into_iter().chain([Suggest::Resume.of(consumer, scope).into()]).collect()
+    let resume = Suggest::Resume.of(consumer, scope);
+    if !is_restored {
+        return vec![Text::caption(&format!("resume {consumer}")) + resume];
+    }
+    let check = Suggest::RestoreDryRun.within(scope).comment("resume when no event is left to redo");
+    vec![
+        Text::step(1, "check that no event is left to redo") + check,
+        Text::step(2, &format!("resume {consumer}")) + resume,
+    ]
 }
 
 /// Returns what a person must check before a doubtful event is sent.

@@ -139,10 +139,11 @@ pub(crate) async fn change(
 pub(crate) fn advice(timers: &[Shown], scope: &Options) -> Vec<Text> {
     let mut next = Vec::new();
     if timers.iter().any(|timer| timer.problem.is_none() && timer.needs_person()) {
-        next.push(Suggest::Doctor.within(scope).comment("finds out why timers are late"));
+        next.push(Suggest::Doctor.within(scope).which("finds out why timers are late"));
     }
     if let Some(damaged) = timers.iter().find(|timer| timer.problem.is_some()) {
-        next.push(Suggest::ShowTimers.of(&damaged.aggregate, scope).comment("then correct its row, or cancel it"));
+        let show = Suggest::ShowTimers.of(&damaged.aggregate, scope).comment("then correct its row, or cancel it");
+        next.push(Text::caption("look at the damaged timer, and then correct its row or cancel it") + show);
     }
     next
 }

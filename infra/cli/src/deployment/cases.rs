@@ -31,6 +31,9 @@ pub(crate) struct Case {
     pub(crate) last_failed_at: i64,
     /// Whether the order of the messages counts.
     pub(crate) is_fifo: bool,
+    /// Lists of earlier versions lack it.
+    #[serde(default)]
+    pub(crate) has_several_events: bool,
 }
 
 impl Case {
@@ -45,6 +48,7 @@ impl Case {
             first_failed_at: summary.first_failed_at,
             last_failed_at: summary.last_failed_at,
             is_fifo: summary.received_from.is_fifo() || is_fifo_outbox(system, &summary.received_from),
+            has_several_events: summary.has_several_events(),
         }
     }
 

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use aws_sdk_cloudwatchlogs::error::SdkError;
 use aws_sdk_cloudwatchlogs::operation::filter_log_events::{FilterLogEventsError, FilterLogEventsOutput};
+use oncebox::quarantine::Reason;
 use serde::Deserialize;
 use tokio::sync::Mutex;
 
@@ -35,8 +36,17 @@ pub(crate) struct FailedAttempt {
     pub(crate) error: String,
     /// How often the message was received, or 0 for the relay.
     pub(crate) receive_count: u32,
-    pub(crate) is_quarantined: bool,
+    pub(crate) fate: Fate,
     consumer: Option<String>,
+}
+
+/// What the log says about the event after a failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fate {
+    Retried,
+    /// No retry can help. A message with several events moves to quarantine later, and that line names none of them.
+    Rejected,
+    Quarantined,
 }
 
 /// A line that the library has written.
@@ -44,7 +54,7 @@ pub(crate) struct FailedAttempt {
 struct Line {
     error: Option<String>,
     event_id: Option<String>,
-    /// Whether the message will not be retried.
+    verdict: Option<String>,
     #[serde(default)]
     quarantined: bool,
     #[serde(default)]
@@ -87,7 +97,7 @@ pub(crate) async fn failed_attempts(
     search.found.into_iter().collect()
 }
 
-/// Finds the last failure of each event in the last `millis`, the newest first, unless it led into quarantine. The error
+/// Finds the last failure of each event in the last `millis`, the newest first, if a retry follows it. The error
 /// says why there can be more.
 pub(crate) async fn last_failures(
     aws: &Aws,
@@ -97,11 +107,11 @@ pub(crate) async fn last_failures(
     let mut search = Search::new(aws, function, "record failed");
     let (now, mut retried) = (aws.database.now().as_millisecond(), BTreeSet::<String>::new());
     let was_retried = |attempt: &FailedAttempt| {
-        retried.extend((!attempt.is_quarantined).then(|| attempt.event_id.clone()));
+        retried.extend((attempt.fate == Fate::Retried).then(|| attempt.event_id.clone()));
         retried.contains(&attempt.event_id)
     };
     let result = search.read(now - millis..=now, was_retried).await;
-    let last = search.found.into_iter().rev().filter(|one| retried.remove(&one.event_id) && !one.is_quarantined);
+    let last = search.found.into_iter().rev().filter(|one| retried.remove(&one.event_id) && one.fate == Fate::Retried);
     (last.collect(), result)
 }
 
@@ -200,6 +210,13 @@ fn read(at: i64, line: &str) -> Option<FailedAttempt> {
     if let Some(fields) = line.fields.take() {
         line = *fields;
     }
+    // The verdicts that end an event have the names of their reasons.
+    let is_rejected = Reason::ALL.iter().any(|reason| line.verdict.as_deref() == Some(reason.as_str()));
+    let fate = match (line.quarantined, is_rejected) {
+        (true, _) => Fate::Quarantined,
+        (false, true) => Fate::Rejected,
+        (false, false) => Fate::Retried,
+    };
     Some(FailedAttempt {
         at,
         event_id: line.event_id.or(span.event_id)?,
@@ -207,7 +224,7 @@ fn read(at: i64, line: &str) -> Option<FailedAttempt> {
         aggregate_id: span.aggregate_id.unwrap_or_default(),
         error: line.error?,
         receive_count: span.receive_count.unwrap_or_default(),
-        is_quarantined: line.quarantined,
+        fate,
         consumer: span.consumer,
     })
 }
@@ -229,8 +246,8 @@ mod tests {
             "spans":[{"name":"batch"},{"event_id":"e-1","event_type":"OrderPlaced","aggregate_id":"o-1","receive_count":4,"name":"record"}]}"#;
         let found = read(5, line).unwrap();
         assert_eq!(
-            (found.at, &*found.error, &*found.event_type, found.receive_count, found.is_quarantined),
-            (5, "down", "OrderPlaced", 4, false)
+            (found.at, &*found.error, &*found.event_type, found.receive_count, found.fate),
+            (5, "down", "OrderPlaced", 4, Fate::Retried)
         );
         assert_eq!((&*found.event_id, &*found.aggregate_id), ("e-1", "o-1"));
         assert_eq!(read(5, r#"{"message":"e-1","spans":[{"event_id":"e-1"}]}"#), None);

@@ -32,10 +32,14 @@ pub(crate) struct Arguments {
 
 const AFTER_HELP: &str = "\
 Examples:
-  oncebox status --system shop         How is the system?
-  oncebox trace 01940c1e-…             What happened to this event?
-  oncebox quarantine list              Which messages need a person?
-  oncebox completion bash              Complete commands in the shell; also zsh, fish, elvish and powershell
+  See how the system is:
+    oncebox status --system shop
+  See what happened to an event:
+    oncebox trace 01940c1e-…
+  List the messages that need a person:
+    oncebox quarantine list
+  Complete commands in bash, or in zsh, fish, elvish or powershell:
+    oncebox completion bash
 
 Tables, queues and topics are found through the settings of the deployed functions. Without --system, --stack and
 --function, all functions of the Region are read that have settings of oncebox. Account, Region and endpoint come from the
@@ -52,9 +56,12 @@ pub(crate) enum Command {
     /// Show what happened to an event or an entity, and what to do next
     #[command(after_help = "\
 Examples:
-  oncebox trace 01940c1e-7a50-7000-8000-000000000042
-  oncebox trace '/shop/orders#42'     source and id, if no function of the system writes events of this source
-  oncebox trace 'Order#order-42'      the story of an entity: its events, their consumers, and what these caused")]
+  An event:
+    oncebox trace 01940c1e-7a50-7000-8000-000000000042
+  An event whose source is no function of the system:
+    oncebox trace '/shop/orders#42'
+  An entity with its events, their consumers, and what these caused:
+    oncebox trace 'Order#order-42'")]
     Trace {
         /// An event as ID or SOURCE#ID, or an entity as ID or TYPE#ID
         #[arg(value_parser = NonEmptyStringValueParser::new())]
@@ -69,8 +76,10 @@ Examples:
     /// Remove the payload of an entity from timers, quarantine and kept events
     #[command(after_help = "\
 Examples:
-  oncebox erase 'Order#order-42' --dry-run
-  oncebox erase order-42               reads whole tables, and refuses an id that several types have
+  See what would be erased:
+    oncebox erase 'Order#order-42' --dry-run
+  Search whole tables for an id, which only one type may have:
+    oncebox erase order-42
 
 Its timers never fire, and its messages in quarantine are never applied. Inbox keys stay. The exit status is 1 if payload
 was found that is still there. Run the same command again to continue after an interruption.")]
@@ -78,10 +87,14 @@ was found that is still there. Run the same command again to continue after an i
     /// Publish kept events again; consumers that have applied one see a duplicate
     #[command(after_help = "\
 Examples:
-  oncebox replay --missing --consumer billing --aggregate Order#order-42    repairs a loss
-  oncebox replay --consumer shipping --from 2026-12-17 --rate 500           lets a new consumer catch up
-  oncebox replay --consumer ledger --outbox shop-outbox --dry-run           reads another service's events
-  oncebox replay --restore --dry-run                                        after a restore from a backup
+  Repair a loss:
+    oncebox replay --missing --consumer billing --aggregate 'Order#order-42'
+  Let a new consumer catch up:
+    oncebox replay --consumer shipping --from 2026-12-17 --rate 500
+  Read another service's events:
+    oncebox replay --consumer ledger --outbox shop-outbox --dry-run
+  Plan the redo after a restore from a backup:
+    oncebox replay --restore --dry-run
 
 Only events that the outbox keeps can be replayed (KeepDays in its template, OUTBOX_KEEP_DAYS on relay and sweeper).")]
     Replay(Replay),
@@ -181,8 +194,10 @@ Examples:
     /// Correct the body of a message, which stays in quarantine until you redrive it
     #[command(after_help = "\
 Examples:
-  oncebox quarantine edit 01940c1e-…                      opens the program in EDITOR
-  oncebox quarantine edit 01940c1e-… --file order.json")]
+  Open the body with the program in EDITOR:
+    oncebox quarantine edit 01940c1e-…
+  Take the body from a file:
+    oncebox quarantine edit 01940c1e-… --file order.json")]
     Edit(Edit),
     /// Send messages back to the queues that they came from
     #[command(after_help = "\
@@ -204,11 +219,14 @@ Run the same command again to continue after an interruption: what was sent is n
     /// Remove messages without processing them
     #[command(after_help = "\
 Examples:
-  oncebox quarantine discard 01940c1e-… --consumer billing --final    no copy is applied
-  oncebox quarantine discard 01940c1e-… --consumer billing            a replay can still apply it
-  oncebox quarantine discard list-3f9a2c --contains test@example.com
+  Let no copy of the event be applied:
+    oncebox quarantine discard 01940c1e-… --consumer billing --final
+  Remove only the message, so that a replay can still apply the event:
+    oncebox quarantine discard 01940c1e-… --consumer billing
+  Remove some messages of a list:
+    oncebox quarantine discard list-3f9a2c --contains test@example.com
 
-To apply an event by hand, first save its body with `quarantine show --body`, and discard it with --final.
+To apply an event by hand, first save its body with `quarantine show --body --json`, and discard it with --final.
 Without --consumer, an event's id selects its messages of every consumer.")]
     Discard {
         #[command(flatten)]
@@ -220,9 +238,12 @@ Without --consumer, an event's id selects its messages of every consumer.")]
     /// Say whether a call to a provider was carried out, and send the message back to its queue
     #[command(after_help = "\
 Examples, after you have asked the provider:
-  oncebox quarantine resolve 01940c1e-… --executed --status 202
-  oncebox quarantine resolve 01940c1e-… --not-executed
-  oncebox quarantine resolve 01940c1e-… --refused")]
+  It has carried out the call:
+    oncebox quarantine resolve 01940c1e-… --executed --status 202
+  It has not:
+    oncebox quarantine resolve 01940c1e-… --not-executed
+  Its stored response is a refusal:
+    oncebox quarantine resolve 01940c1e-… --refused")]
     Resolve(Resolve),
 }
 
@@ -266,82 +287,9 @@ pub(crate) enum Timers {
 
 #[cfg(test)]
 mod tests {
-    use clap::{CommandFactory, ValueEnum};
+    use clap::CommandFactory;
 
     use super::*;
-    use crate::commands::quarantine::filter::TextFilter;
-    use crate::shell::{self, Options, Suggest};
-    use crate::wording::printable;
-
-    /// Returns a command with every option that the tool can give its kind. `id` is in each value that can be any text.
-    fn suggested(kind: Suggest, id: &str) -> shell::Command {
-        use Suggest::*;
-
-        let (some, time) = (|| Some(id.to_owned()), Some(jiff::Timestamp::UNIX_EPOCH));
-        let events = Events {
-            aggregate: Some(("Order".into(), id.into())),
-            event: some(),
-            event_type: some(),
-            from: time,
-            until: time,
-        };
-        let text = TextFilter { error: some(), contains: some() };
-        let filter = Filter { consumer: some(), reason: Some("too_old".into()), event_type: some(), text };
-        let scope = Scope { system: vec![id.into()], stack: vec![id.into()], function: vec![id.into()] };
-
-        let command = kind.within(&scope.arguments());
-        match kind {
-            Status | Doctor | ListTimers | ReplayDryRun | Restore | RestoreDryRun => command,
-            Trace | Resume | Erase | ShowTimers => command.operand(id),
-            Reconcile => command.options(events.options()),
-            Replay | ReplayMissing | ReplayToRecreatedQueue => {
-                command.option("consumer", id).option("outbox", id).options(events.options())
-            }
-            ListQuarantine => command.options(filter.options()),
-            Resolve => command.operand(id).options(Options::NONE.with_flag("executed", true)),
-            ShowBody
-            | SaveBody
-            | Edit
-            | Redrive
-            | Discard
-            | FinalDiscard
-            | ResolveExecuted
-            | ResolveNotExecuted
-            | ResolveWithoutRedrive
-            | ResolveRefused => command.operand(id).option("consumer", id),
-        }
-    }
-
-    /// Pastes a command into a shell, and returns the values that the parser finds in it.
-    fn pasted(command: shell::Command) -> Vec<String> {
-        let line = printable(&command.comment("it's a comment"));
-        let script = format!("oncebox() {{ printf '%s\\0' oncebox \"$@\"; }}\n{line}");
-        let output = std::process::Command::new("bash").args(["-c", &script]).output().unwrap();
-        let words = String::from_utf8(output.stdout).unwrap();
-
-        let parsed = Arguments::command().try_get_matches_from(words.split_terminator('\0'));
-        let mut matches = &parsed.unwrap_or_else(|error| panic!("{line}: {error}"));
-        while let Some((_, inner)) = matches.subcommand() {
-            matches = inner;
-        }
-        let values = matches.ids().filter_map(|id| matches.get_raw(id.as_str())).flatten();
-        let mut values = Vec::from_iter(values.map(|value| value.to_str().unwrap().to_owned()));
-        values.sort();
-        values
-    }
-
-    #[test]
-    fn every_kind_of_suggested_command_can_be_pasted_with_any_id() {
-        for &kind in Suggest::value_variants() {
-            let plain = pasted(suggested(kind, "PLAIN"));
-            assert!(plain.contains(&"PLAIN".to_owned()));
-            for id in ["a b", "it's \"a\"", "a   # b", "a: b; `c` $d *", "--yes", "-a b", "a\nb"] {
-                let mut expected = Vec::from_iter(plain.iter().map(|value| value.replace("PLAIN", id)));
-                expected.sort();
-                assert_eq!(pasted(suggested(kind, id)), expected, "{kind:?}");
-            }
-        }
-    }
 
     #[test]
     fn resolve_without_an_answer_names_both() {

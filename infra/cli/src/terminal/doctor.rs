@@ -11,7 +11,8 @@ impl Print for Diagnosis {
         for (kind, finding) in self.findings.iter().map(|finding| ("", finding)).chain(warnings) {
             screen.line(format!("{kind}{}: {}  [{}]", finding.resource, finding.problem, finding.check));
             screen.line(format!("  costs  {}", finding.cost));
-            screen.line(text!("  fix    ") + &finding.fix);
+            let run = if finding.fix.as_command().is_some() { "run: " } else { "" };
+            screen.line(text!("  fix    {run}") + &finding.fix);
             screen.line(String::new());
         }
         match self.findings.len() {

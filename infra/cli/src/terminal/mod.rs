@@ -3,6 +3,8 @@
 pub(crate) mod args;
 mod doctor;
 mod erase;
+#[cfg(test)]
+mod paste_tests;
 pub(crate) mod prompt;
 mod quarantine;
 mod reconcile;
@@ -11,5 +13,6 @@ mod restore;
 pub(crate) mod screen;
 mod status;
 mod switch;
+mod table;
 mod timers;
 mod trace;

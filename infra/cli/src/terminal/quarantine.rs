@@ -30,6 +30,7 @@ impl Print for List {
         if self.messages.len() < self.total {
             screen.line(format!("… and {} more (--limit)", self.total - self.messages.len()));
         }
+        screen.conditional(&self.discards());
         screen.next(self.next());
     }
 }
@@ -45,7 +46,7 @@ impl Print for Details {
                 ("event", id.clone()),
                 ("consumer", consumer.clone()),
                 ("reason", reason.clone()),
-                ("error", detail.clone()),
+                ("error", wording::stored_error(detail)),
                 ("event type", event_type.clone()),
                 ("entity", aggregate_id.clone()),
                 ("came from", received_from.clone()),

@@ -35,7 +35,7 @@ impl Print for Comparison {
                 [consumer, &received, &applied, &quarantined, &missing, &unknown, &discarded, &doubtful];
             cells.map(ToString::to_string)
         });
-        screen.table(
+        screen.figures(
             ["CONSUMER", "SENT TO IT", "APPLIED", "IN QUARANTINE", "NOT APPLIED", "UNKNOWN", "DISCARDED", "DOUBTFUL"],
             rows,
         );

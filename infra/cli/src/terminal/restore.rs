@@ -101,7 +101,7 @@ impl Print for Restored {
             });
             let compare = (!self.to_compare.is_empty())
                 .then(|| text!("check the items of the listed events, but copy no value that a bug has written"));
-            let resume = self.paused.iter().map(|consumer| Suggest::Resume.of(consumer, &self.scope).into());
+            let resume = self.to_resume.iter().map(|consumer| Suggest::Resume.of(consumer, &self.scope).into());
             screen.next(compare.into_iter().chain(resume).chain(apis).chain(clients));
         }
     }

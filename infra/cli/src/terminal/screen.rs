@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width, presets};
 use serde::Serialize;
 
+use super::table::{Overflow, Table};
 use crate::commands::repair::Conditional;
 use crate::commands::report::Report;
 use crate::deployment::gaps::{Gaps, Weight};
 use crate::failure::{Failure, INTERRUPTED, NO_ANSWER};
-use crate::layout::{Layout, least_width};
-use crate::text::{Text, text};
+use crate::layout::Layout;
+use crate::text::{Part, Text, text};
 use crate::wording::{count, is_unprintable, printable};
 
 /// A report that can be printed for people.
@@ -36,10 +36,7 @@ enum Block {
     AllClear(Text),
     /// The body of a message. Only this text can have several lines.
     Body(String),
-    Table {
-        header: Vec<&'static str>,
-        rows: Vec<Vec<Text>>,
-    },
+    Table(Table),
     /// Lines below a title.
     List(String, Vec<Text>),
 }
@@ -63,10 +60,16 @@ impl Screen {
         header: [&'static str; N],
         rows: impl IntoIterator<Item = [impl Into<Text>; N]>,
     ) {
-        let rows: Vec<Vec<Text>> = rows.into_iter().map(|row| row.map(Into::into).into()).collect();
-        if !rows.is_empty() {
-            self.0.push(Block::Table { header: header.into(), rows });
-        }
+        self.0.extend(Table::new(header, rows, Overflow::BelowEachRow).map(Block::Table));
+    }
+
+    /// Adds a table of short figures, whose first column names the row.
+    pub(crate) fn figures<const N: usize>(
+        &mut self,
+        header: [&'static str; N],
+        rows: impl IntoIterator<Item = [String; N]>,
+    ) {
+        self.0.extend(Table::new(header, rows, Overflow::NextTable).map(Block::Table));
     }
 
     pub(crate) fn all_clear(&mut self, line: &str) {
@@ -79,9 +82,8 @@ impl Screen {
 
     /// Adds commands below their conditions.
     pub(crate) fn conditional<'a>(&mut self, commands: impl IntoIterator<Item = &'a Conditional>) {
-        for same in Vec::from_iter(commands).chunk_by(|one, other| one.condition == other.condition) {
-            let Some(Conditional { condition, .. }) = same.first() else { continue };
-            self.list(&format!("Only if {condition}"), same.iter().flat_map(|one| one.lines()));
+        for (title, lines) in Conditional::sections(commands) {
+            self.list(&title, lines);
         }
     }
 
@@ -134,14 +136,10 @@ impl Screen {
                 Block::Line(text) | Block::AllClear(text) => writeln!(out, "{}", layout.paragraph(text))?,
                 Block::Branch { first, further, text } => writeln!(out, "{}", layout.wrap(first, further, text))?,
                 Block::Body(text) => writeln!(out, "{text}")?,
-                Block::Table { header, rows } => {
-                    for line in table(header, rows, layout).lines() {
-                        writeln!(out, "{}", line.trim_end())?;
-                    }
-                }
+                Block::Table(table) => table.lines(layout).iter().try_for_each(|line| writeln!(out, "{line}"))?,
                 Block::List(title, lines) => {
                     writeln!(out, "{}", layout.wrap("", "", &text!("{title}:")))?;
-                    lines.iter().try_for_each(|line| writeln!(out, "{}", layout.paragraph(&(text!("  ") + line))))?;
+                    write_list(out, lines, layout)?;
                 }
             }
         }
@@ -149,19 +147,22 @@ impl Screen {
     }
 }
 
-/// Fits a table to the terminal, as far as that breaks no id, name or command.
-fn table(header: &[&str], rows: &[Vec<Text>], layout: Layout) -> Table {
-    let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_header(header).add_rows(rows.iter().map(|row| row.iter().map(printable)));
-    let Some(width) = layout.width else { return table };
-    table.set_width(width).set_content_arrangement(ContentArrangement::Dynamic);
-    for (index, (column, title)) in table.column_iter_mut().zip(header).enumerate() {
-        let cells = rows.iter().filter_map(|row| row.get(index));
-        let longest = cells.map(least_width).fold(least_width(&Text::from(*title)), usize::max);
-        let least = u16::try_from(longest).unwrap_or(width).saturating_add(column.padding_width());
-        column.set_constraint(ColumnConstraint::LowerBoundary(Width::Fixed(least)));
+/// Indents each command below its explanation. An empty line follows, unless the next step belongs to it.
+fn write_list(out: &mut impl Write, lines: &[Text], layout: Layout) -> io::Result<()> {
+    let (mut is_introduced, mut follows_command) = (false, false);
+    for line in lines {
+        let is_bare = matches!(line.parts(), [Part::Command(_)]);
+        let is_explained = is_bare && is_introduced;
+        let is_later_step = matches!(line.parts(), [Part::Caption(Some(2..), _), ..]);
+        if follows_command && !is_later_step {
+            writeln!(out)?;
+        }
+        writeln!(out, "{}", layout.paragraph(&(Text::from(if is_explained { "    " } else { "  " }) + line)))?;
+
+        follows_command = is_explained || !is_bare && line.parts().iter().any(|part| matches!(part, Part::Command(_)));
+        is_introduced = matches!(line.parts(), [.., Part::Words(words)] if words.ends_with(':'));
     }
-    table
+    Ok(())
 }
 
 /// Where reports are printed.

@@ -98,7 +98,7 @@ fn consumers(status: &Status, screen: &mut Screen) {
         "DEAD LETTERS",
         "QUARANTINE",
     ];
-    screen.table(header, rows);
+    screen.figures(header, rows);
 }
 
 fn retries(status: &Status, screen: &mut Screen) {

@@ -55,8 +55,8 @@ async fn an_old_event_is_saved_and_finally_discarded_before_any_work_by_hand() {
 
     let (_, told) = aws.tell("trace Order#o-1");
     let by_hand = Vec::from_iter(told.lines().skip_while(|line| !line.contains("work by hand")).skip(1));
-    assert!(String::from_utf8_lossy(&aws.paste(by_hand[0], "").stdout).contains("acme"), "{told}");
-    assert!(by_hand[1].contains("--final") && by_hand[1].contains("only after"), "{told}");
+    assert!(String::from_utf8_lossy(&aws.paste(by_hand[1], "").stdout).contains("acme"), "{told}");
+    assert!(by_hand[3].contains("--final") && by_hand[4].contains("only after"), "{told}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -122,4 +122,34 @@ async fn a_deleted_subscription_or_queue_gets_the_steps_that_aws_needs() {
         let (_, told) = aws.tell(command);
         assert!(told.contains("oncebox resume billing\n"), "{command}: {told}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_paused_queue_does_not_hide_the_replay_of_a_lost_event() {
+    let mut account = shop();
+    account.add_queue(BILLING, "-old");
+    account.disabled.insert(queue("shop-billing-old"));
+    account.publish("shop", &Event::new("lost", "o-1"));
+    let aws = account.serve().await;
+
+    let told = aws.text(&["trace", "lost"]);
+    assert!(told.contains("billing no record"), "{told}");
+    aws.paste(printed(&told, "resume"), "--yes");
+    aws.paste(printed(&told, "replay"), "--yes");
+    assert_eq!(aws.account().sent, [(BILLING.to_owned(), "lost".to_owned())]);
+    assert_eq!(aws.ask("status").0, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_of_two_paused_consumers_with_one_name_is_resumed() {
+    let mut account = shop();
+    account.add_consumer("ledger", "billing");
+    account.disabled.extend([BILLING, "ledger-billing"].map(queue));
+    let aws = account.serve().await;
+
+    let told = aws.text(&["status"]);
+    for line in told.lines().filter(|line| line.contains("oncebox resume")) {
+        assert!(aws.paste(line, "--yes").status.success(), "{line}");
+    }
+    assert!(aws.account().disabled.is_empty(), "{told}");
 }

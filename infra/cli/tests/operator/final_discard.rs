@@ -28,7 +28,7 @@ fn assert_refused((status, done): (i32, Value), cause: &str) {
 /// Returns the arguments of the printed command with this flag.
 fn advised<'a>(advice: &'a str, flag: &str) -> Vec<&'a str> {
     let line = advice.lines().find(|line| line.contains(flag)).unwrap();
-    line.split_whitespace().skip(1).take_while(|word| *word != "#").collect()
+    line.split_whitespace().skip(1).collect()
 }
 
 fn messages(tool: &impl Run) -> Value {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::support::account::{Account, DAY, Event, Link, Served, now, queue, topic};
 use crate::support::tool::Run;
 
-const COLUMNS: usize = 100;
+const COLUMNS: usize = 80;
 const SHOP: &str = "shop-production-eu-Tables-1K9ZQ4XW7RT2M";
 /// Runs its arguments on a terminal, and answers each question with `ANSWER`.
 const ON_TERMINAL: &str = r#"
@@ -31,8 +31,11 @@ fn on_terminal(aws: &Served, arguments: &str) -> String {
 }
 
 fn answering(answer: &str, aws: &Served, arguments: &str) -> String {
-    let tool = aws.command(&Vec::from_iter(arguments.split(' ')));
     // Without `TERM`, the tool draws no progress.
+    output_of(&aws.command(&Vec::from_iter(arguments.split(' '))), answer)
+}
+
+fn output_of(tool: &Command, answer: &str) -> String {
     let variables =
         Value::from_iter(tool.get_envs().map(|(name, value)| (name.to_str().unwrap(), value.unwrap().to_str())));
     let mut python = Command::new("python3");
@@ -69,10 +72,11 @@ fn is_command(line: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_commands_names_and_tables_are_wider_than_the_terminal_and_nothing_is_said_twice() {
+async fn only_commands_and_names_are_wider_than_the_terminal_and_nothing_is_said_twice() {
     for (command, expected) in [
         ("status", "dead letters"),
         ("trace Order#o-1", "--final"),
+        ("quarantine list", &id(3)),
         ("reconcile", &id(1)),
         ("replay", "legacy"),
         ("replay --yes", "legacy"),
@@ -89,10 +93,11 @@ async fn only_commands_names_and_tables_are_wider_than_the_terminal_and_nothing_
         for line in shown.lines().map(|line| line.trim_end_matches(" y")) {
             let is_header = line.contains("  ") && line == line.to_uppercase();
             is_table = line.starts_with(' ') && (is_table || is_header);
-            if !is_table && !is_command(line) && line.trim().contains(' ') {
+            assert!(!line.contains(" # "), "{line}");
+            if !is_command(line) && line.trim().contains(' ') {
                 assert!(line.chars().count() <= COLUMNS, "{line}");
                 let is_about_one_event = line.contains(['─', '│']) || line.ends_with("not sent");
-                assert!(is_about_one_event || sentences.insert(line.trim()), "{line}");
+                assert!(is_table || is_about_one_event || sentences.insert(line.trim()), "{line}");
             }
         }
     }
@@ -113,4 +118,40 @@ async fn a_command_is_one_line_as_in_a_pipe() {
         assert!(commands.iter().any(|line| line.len() > COLUMNS), "{piped}");
         assert!(commands.iter().all(|command| shown.lines().any(|line| line == *command)), "{shown}");
     }
+}
+
+/// Returns the lines that stay on a terminal, which wraps, moves its cursor up and down, and erases lines.
+fn remaining_lines(output: &str) -> Vec<String> {
+    let (mut lines, mut row, mut column) = (vec![[' '; COLUMNS]; 500], 0, 0);
+    let mut rest = output;
+    while let Some(char) = rest.chars().next() {
+        rest = &rest[char.len_utf8()..];
+        match char {
+            '\r' => column = 0,
+            '\n' => row += 1,
+            '\u{1b}' => {
+                let end = rest.find(char::is_alphabetic).unwrap();
+                match (&rest[end..=end], rest[1..end].parse::<usize>().unwrap_or(1)) {
+                    ("A", rows) => row -= rows,
+                    ("B", rows) => row += rows,
+                    ("K", _) => lines[row].fill(' '),
+                    _ => {}
+                }
+                rest = &rest[end + 1..];
+            }
+            _ => {
+                (row, column) = (row + column / COLUMNS, column % COLUMNS + 1);
+                lines[row][column - 1] = char;
+            }
+        }
+    }
+    lines.iter().map(|line| String::from_iter(line).trim_end().to_owned()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_counter_stays_above_a_trace() {
+    let aws = incident().await;
+    let output = output_of(aws.command(&["trace", "o-1"]).env("TERM", "xterm"), "");
+    assert!(output.contains("messages in quarantine: "), "{output:?}");
+    assert_eq!(remaining_lines(&output)[0], "TIME (UTC)", "{output:?}");
 }

@@ -31,6 +31,7 @@ mod scale;
 mod scans;
 mod services;
 mod setup;
+mod several_events;
 mod sign_in;
 mod stages;
 mod status;

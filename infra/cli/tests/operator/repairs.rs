@@ -316,7 +316,7 @@ async fn each_caution_stands_once_above_the_replays_and_their_question() {
         .for_each(|event| account.publish("shop", event));
     account.dead_letters = Some(2);
     let aws = account.serve().await;
-    let cautions = ["out of order", "2 dead letters", "time of that change"];
+    let cautions = ["out of order", "2 dead letters", "time of that change", "earlier name"];
     for (command, end) in [
         ("reconcile", "Next:"),
         ("trace Order#o-1", "Next:"),

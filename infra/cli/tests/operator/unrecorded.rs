@@ -91,5 +91,12 @@ async fn the_advice_for_an_event_without_a_record_is_as_stored() {
         let (_, trace) = account.serve().await.ask("trace Order#o-1");
         advised.extend(of_account.iter().map(|state| (*state, advice(&trace, &id(*state)))));
     }
+
+    for (state @ [_, messages, _, failure], advice) in &advised {
+        let can_be_retried = *failure == "transient" && *messages == "busy";
+        assert!(can_be_retried || !advice.contains("retrie"), "{state:?}: {advice}");
+        // Without a message, no body can be saved, and no discard can precede work by hand.
+        assert!(!advice.contains("quarantine discard") && !advice.contains("by hand"), "{state:?}: {advice}");
+    }
     insta::assert_snapshot!("advice", states::by_advice(&PROPERTIES, &advised));
 }

@@ -140,7 +140,9 @@ pub(crate) async fn run(
         for (payload, result) in results {
             match result {
                 Ok(()) => report.erased.push(payload),
-                Err(failure) => report.left.push(payload.left(failure.to_string(), eraser.again("continues"))),
+                Err(failure) => {
+                    report.left.push(payload.left(failure.to_string(), eraser.again("to continue", "continues")))
+                }
             }
         }
     }
@@ -189,9 +191,10 @@ impl Eraser<'_> {
         }
     }
 
-    /// Returns this command, with a comment.
-    fn again(self, comment: &str) -> Text {
-        Suggest::Erase.of(&self.entity.to_string(), &self.system.scope).comment(comment)
+    /// Returns the advice to repeat this command.
+    fn again(self, when: &str, comment: &str) -> Text {
+        Text::caption(&format!("erase again {when}"))
+            + Suggest::Erase.of(&self.entity.to_string(), &self.system.scope).comment(comment)
     }
 }
 

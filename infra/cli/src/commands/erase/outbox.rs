@@ -26,7 +26,8 @@ impl Eraser<'_> {
                 plan.writes.push((payload, Write::Row(KeptRow { table: table.to_owned(), pk, sk })));
             } else {
                 let note = "not published yet, so erasing it would lose the event";
-                plan.left.push(payload.left(note, self.again("after its events are published")));
+                let when = "after its events are published";
+                plan.left.push(payload.left(note, self.again(when, when)));
             }
         });
         found.await.map(drop).map_err(Failure::of(format!("read the outbox {table}")))

@@ -22,7 +22,7 @@ use crate::deployment::system::CONCURRENT_REQUESTS;
 use crate::deployment::{audit, cases};
 use crate::failure::Failure;
 use crate::shell::{Suggest, quoted};
-use crate::text::text;
+use crate::text::{Text, text};
 use crate::wording::count;
 
 /// Bodies that a consumer is asked to confirm for one message.
@@ -85,7 +85,10 @@ impl Eraser<'_> {
         };
         let left = |note: String| {
             let show = Suggest::ShowBody.of(&payload.id, &system.scope);
-            payload.clone().left(note, show.comment("then edit or discard it, if it has payload of the entity"))
+            let caption = Text::caption("read this message, and edit or discard it if it has payload of the entity");
+            payload
+                .clone()
+                .left(note, caption + show.comment("then edit or discard it, if it has payload of the entity"))
         };
         let is_mentioned =
             |body: &str| entity.is_in(body) || message.attributes.values().any(|one| entity.is_in(&one.value));
@@ -230,7 +233,7 @@ impl Eraser<'_> {
                 if row.values().any(|value| self.is_in_value(value)) && !plan.writes.iter().any(is_planned) {
                     let place = format!("pending calls of {consumer}");
                     let payload = Payload { place, id: key.to_owned(), ..Payload::default() };
-                    let next = Suggest::Trace.of(key, &self.system.scope).comment("shows why the call is not finished");
+                    let next = Suggest::Trace.of(key, &self.system.scope).which("shows why the call is not finished");
                     plan.left.push(payload.left("contains the id, and its event still needs the call", next));
                 }
             }

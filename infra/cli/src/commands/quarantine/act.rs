@@ -23,7 +23,7 @@ use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::shell::Suggest;
 use crate::text::text;
-use crate::wording::count;
+use crate::wording::{DISCARD_COVERS_ALL, count};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -58,6 +58,9 @@ pub(crate) async fn act(
              --not-executed to: "
         );
         operator.tell(&(advice + Suggest::Resolve.of("EVENT", &system.scope)));
+    }
+    if verb == Verb::Discard && selected.cases()?.flatten().any(|case| case.has_several_events) {
+        operator.tell(&text!("Warning: a message has several events, and {DISCARD_COVERS_ALL}."));
     }
     if verb == Verb::Discard && !targets.writing.yes {
         operator.tell(&NO_HANDLER_RUNS.into());

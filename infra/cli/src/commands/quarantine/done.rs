@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use crate::commands::operator::Operator;
 use crate::commands::report::Report;
+use crate::deployment::cases::Case;
 use crate::text::{Text, text};
 use crate::wording::count;
 
@@ -37,8 +38,35 @@ pub(crate) struct Done {
 }
 
 /// What the operator must know before applying events by hand, with the ids of these events.
-#[derive(Debug, Default, Serialize)]
-pub(crate) struct Warnings(pub(crate) BTreeMap<Text, BTreeSet<String>>);
+#[derive(Debug, Default)]
+pub(crate) struct Warnings(pub(crate) BTreeMap<Text, BTreeSet<EventName>>);
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct EventName {
+    /// What JSON has.
+    id: String,
+    /// What people see. Once the message is gone, a trace needs the source to find the event of another system.
+    pub(crate) key: String,
+}
+
+impl EventName {
+    pub(super) fn new(id: &str, key: &str) -> Self {
+        // A very long key is stored as its hash.
+        Self { id: id.to_owned(), key: if key.contains('#') { key } else { id }.to_owned() }
+    }
+
+    /// Names a message by the id of its list, which has the source if a trace needs it.
+    pub(super) fn of(case: &Case) -> Self {
+        Self::new(&case.id, &case.id)
+    }
+}
+
+impl Serialize for Warnings {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let ids = |events: &BTreeSet<EventName>| BTreeSet::from_iter(events.iter().map(|event| event.id.clone()));
+        serializer.collect_map(self.0.iter().map(|(warning, events)| (warning, ids(events))))
+    }
+}
 
 /// What happened to one message.
 pub(super) enum Outcome {
@@ -55,13 +83,13 @@ impl<E: Into<Text>> From<Result<(), E>> for Outcome {
 
 impl Warnings {
     /// Returns whether the warning is new for this event.
-    pub(super) fn add(&mut self, consumer: &str, warning: impl Into<Text>, event: &str) -> bool {
-        self.0.entry(text!("{consumer}: ") + warning).or_default().insert(event.to_owned())
+    pub(super) fn add(&mut self, consumer: &str, warning: impl Into<Text>, event: EventName) -> bool {
+        self.0.entry(text!("{consumer}: ") + warning).or_default().insert(event)
     }
 
     pub(super) fn tell(&self, operator: &dyn Operator) {
         for (warning, events) in &self.0 {
-            let named = Vec::from_iter(events.iter().take(MAX_NAMED).map(String::as_str)).join(", ");
+            let named = Vec::from_iter(events.iter().take(MAX_NAMED).map(|event| &*event.key)).join(", ");
             let rest = if events.len() > MAX_NAMED { ", … (--json lists all)" } else { "" };
             operator.tell(&(text!("Warning for ") + warning));
             operator.tell(&text!("  {}: {named}{rest}", count(events.len(), "event")));

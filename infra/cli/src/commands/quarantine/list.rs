@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::filter::{Filter, select};
 use super::saved_list::SavedList;
+use crate::commands::repair::Conditional;
 use crate::commands::report::Report;
 use crate::deployment::aws::Aws;
 use crate::deployment::cases::{self, Case};
@@ -30,6 +31,9 @@ pub(crate) struct List {
     pub(crate) has_more: bool,
     #[serde(skip)]
     pub(crate) is_filtered: bool,
+    /// Whether any message has several events.
+    #[serde(skip)]
+    pub(crate) has_several_events: bool,
     #[serde(skip)]
     pub(crate) scope: Options,
 }
@@ -81,6 +85,7 @@ pub(crate) async fn list(
         while let Some(rows) = reader.next().await? {
             for entry in select(&quarantine, filter, rows).await? {
                 let case = Case::new(system, &table, &entry);
+                list.has_several_events |= case.has_several_events;
                 match &mut saved {
                     Some(saved) => saved.add(&case)?,
                     none => none.insert(SavedList::create(aws)?).add(&case)?,
@@ -147,25 +152,40 @@ impl List {
     /// Returns what to type next.
     pub(crate) fn next(&self) -> Vec<Text> {
         let (scope, messages) = (&self.scope, count(self.total, "message"));
-        let mut next = vec![Suggest::Trace.of("EVENT", scope).comment("says what to do with one message")];
+        let trace = Suggest::Trace.of("EVENT", scope);
+        let mut next = vec![Text::either("see what to do with one message, with its id for EVENT") + trace.clone()];
         if let Some(list) = self.repairable() {
-            next.push(Suggest::Redrive.of(list, scope).comment(format!("sends {messages} back; fix the cause first")));
-            // Garbage has no event, and thus no inbox row.
-            if self.groups.iter().any(|group| !group.event_type.is_empty()) {
-                next.extend([
-                    Suggest::SaveBody.of(list, scope).comment("or, to apply them by hand, first save this output"),
-                    Suggest::FinalDiscard.of(list, scope).comment("then stop every copy, and only then apply them"),
-                ]);
-            }
-            next.push(Suggest::Discard.of(list, scope).comment("or removes them; a replay can still apply them"));
+            next.push(Text::or(&format!("fix the cause, and send {messages} back")) + Suggest::Redrive.of(list, scope));
         } else {
             for reason in self.reasons().into_iter().filter(|reason| *reason != Reason::Unknown.as_str()) {
-                next.push(
-                    Suggest::ListQuarantine.within(scope).option("reason", reason).comment("to repair these together"),
-                );
+                let list = Suggest::ListQuarantine.within(scope).option("reason", reason);
+                next.push(Text::or(&format!("list those with the reason {reason}, to repair them together")) + list);
             }
         }
-        next
+        if next.len() > 1 { next } else { vec![trace.which("says what to do with one message, with its id for EVENT")] }
+    }
+
+    /// Returns the ways to end all these messages without a redrive.
+    pub(crate) fn discards(&self) -> Vec<Conditional> {
+        let Some(list) = self.repairable() else { return Vec::new() };
+        let command = |kind: Suggest| kind.of(list, &self.scope);
+        let by_hand = Conditional {
+            save_body: Some(command(Suggest::SaveBody)),
+            ..Conditional::new("you will do the work of all these messages by hand", command(Suggest::FinalDiscard))
+        };
+        let plain = Conditional::new(
+            "you want to remove them, but still be able to replay their events",
+            command(Suggest::Discard),
+        );
+
+        // Garbage has no event, and thus no inbox row.
+        let has_events = self.groups.iter().any(|group| !group.event_type.is_empty());
+        has_events
+            .then_some(by_hand)
+            .into_iter()
+            .chain([plain])
+            .map(|one| one.covering(self.has_several_events))
+            .collect()
     }
 
     fn reasons(&self) -> BTreeSet<&str> {

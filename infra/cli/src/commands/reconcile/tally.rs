@@ -163,9 +163,7 @@ impl<'a> Tally<'a> {
     pub(super) async fn finish(mut self, selected: &Events) -> Comparison {
         let (system, scope, mut next) = (self.system, &self.system.scope, Vec::new());
         if let Some(first) = self.comparison.differences.first() {
-            next.push(
-                Suggest::Trace.of(&first.aggregate, scope).comment("shows where the events of an entity stopped"),
-            );
+            next.push(Suggest::Trace.of(&first.aggregate, scope).which("shows where the events of an entity stopped"));
         }
         next.extend(self.lists.into_iter().map(Text::from));
         next.extend(self.needs_redo.then(|| Suggest::RestoreDryRun.within(scope).into()));

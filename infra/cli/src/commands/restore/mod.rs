@@ -105,6 +105,9 @@ pub(crate) struct Restored {
     pub(crate) tables: Tables,
     /// The consumers whose queues are paused.
     pub(crate) paused: Vec<String>,
+    /// The names by which `resume` finds their functions.
+    #[serde(skip)]
+    pub(crate) to_resume: Vec<String>,
     /// The functions of the producers with a span.
     #[serde(skip)]
     pub(crate) apis: Vec<String>,
@@ -354,6 +357,8 @@ impl<'a> Functions<'a> {
         let (restore, replaced) = self.show_events(system, producers, report).await?;
         let paused = self.all.iter().filter(|(function, _)| function.is_paused());
         report.paused = paused.map(|(function, _)| function.owner().to_owned()).collect();
+        let paused = system.consumers().filter(|function| function.is_paused() && function.is_restored());
+        report.to_resume = paused.map(|function| system.unique_name(function).to_owned()).collect();
 
         let inbox::Findings { requests, missing, resent, discards } =
             inbox::read(self.aws, &restore, &self.all, producers).await?;

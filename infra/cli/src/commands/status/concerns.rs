@@ -53,7 +53,7 @@ impl Health {
         concerns.extend(quarantine(&status));
         // What is wrong with a function is found once for each of its queues.
         let mut said = BTreeSet::new();
-        concerns.retain(|concern| said.insert((concern.parts.clone(), concern.finding.clone())));
+        concerns.retain(|concern| said.insert((concern.parts.clone(), concern.finding.clone(), concern.next.clone())));
         concerns.sort_by_key(|concern| !concern.needs_person);
         Self { status, concerns }
     }
@@ -71,11 +71,12 @@ impl Report for Health {
 
 fn of_outbox(outbox: &Outbox, scope: &Options) -> Vec<Concern> {
     let (table, mut concerns) = (&outbox.table, Vec::new());
-    let doctor = Suggest::Doctor.within(scope).comment("finds out why events are not published");
+    let doctor = Suggest::Doctor.within(scope).which("finds out why events are not published");
     let age = Duration::from_secs(outbox.oldest_seconds);
     if let Some(event) = outbox.oldest_event.as_ref().filter(|_| age > USUAL_DELAY) {
         let text = outbox.backlog();
-        let trace = Suggest::Trace.of(&outbox.oldest_aggregate, scope).comment("shows why it is not published");
+        let trace = Text::caption("this shows why the oldest event is not published")
+            + Suggest::Trace.of(&outbox.oldest_aggregate, scope).comment("shows why it is not published");
         let mut late = Concern { event_id: Some(event.clone()), ..Concern::warning(table, LATE, text, trace) };
         if age > MAX_BACKLOG_AGE {
             late.needs_person = true;
@@ -108,19 +109,20 @@ fn of_outbox(outbox: &Outbox, scope: &Options) -> Vec<Concern> {
 
 fn of_consumer(consumer: &Consumer, scope: &Options) -> Vec<Concern> {
     let Consumer { name, queue, in_progress, .. } = consumer;
+    let unique_name = if consumer.has_namesake { &consumer.function } else { name };
     let mut concerns = Vec::from_iter(consumer.missing_queues.iter().filter_map(|missing| {
         let mut concern = deleted_queue(name, missing)?;
         // Lambda disables the mapping of a deleted queue.
         if missing.name == *queue {
-            concern.next.extend(resume(name, consumer.is_restored, scope));
+            concern.next.extend(resume(unique_name, consumer.is_restored, scope));
         }
         Some(concern)
     }));
     if consumer.is_paused {
         let by = consumer.paused_by.as_ref().map(|user| format!(" by {user}")).unwrap_or_default();
         let only = if consumer.reads_other_queue { format!(", but only for its queue {queue}") } else { String::new() };
-        let paused = Concern::problem(name, "paused", format!("{name} was paused{by}{only}"), String::new());
-        concerns.push(Concern { next: resume(name, consumer.is_restored, scope), ..paused });
+        let paused = Concern::problem(name, "paused", format!("{unique_name} was paused{by}{only}"), String::new());
+        concerns.push(Concern { next: resume(unique_name, consumer.is_restored, scope), ..paused });
     } else if let Some(age) = consumer.oldest_seconds.filter(|age| *age > SLOW_QUEUE_SECONDS && consumer.waiting > 0) {
         let text = format!("{name} has a message that has waited for {}", wording::seconds(age));
         concerns.push(Concern::warning(name, "slow", text, format!("look for crashes and throttling of {name}")));
@@ -128,7 +130,8 @@ fn of_consumer(consumer: &Consumer, scope: &Options) -> Vec<Concern> {
     if consumer.crashes && !consumer.is_paused && consumer.waiting + in_progress > 0 {
         // Such a function logs no failed attempt, and SQS leaves its messages out of the queue's age.
         let text = format!("{name} cannot start, crashes or times out, and its queue has messages");
-        concerns.push(Concern::warning(name, "crashing", text, read_log(consumer, "shows why")));
+        let next = Text::caption(&format!("this shows why {name} fails")) + read_log(consumer, "shows why");
+        concerns.push(Concern::warning(name, "crashing", text, next));
     }
     if *in_progress >= MAX_IN_FLIGHT / 2 {
         let text = format!("{name} has {in_progress} messages in flight; at {MAX_IN_FLIGHT}, SQS delivers no more");
@@ -138,7 +141,8 @@ fn of_consumer(consumer: &Consumer, scope: &Options) -> Vec<Concern> {
     if let Some(times) = consumer.circuit_open.filter(|times| *times > 0 && consumer.waiting + in_progress > 0) {
         let times = count(times, "time");
         let text = format!("a circuit breaker of {name} held a call back {times} in the last {RATE_MINUTES} minutes");
-        let next = read_log(consumer, "names the provider; calls resume when it answers");
+        let next = Text::caption("this names the provider, whose calls resume when it answers")
+            + read_log(consumer, "names the provider; calls resume when it answers");
         concerns.push(Concern::warning(name, "circuit open", text, next));
     }
     if let Some(conflicts) = consumer.conflicts.filter(|conflicts| *conflicts >= MANY_CONFLICTS) {
@@ -150,7 +154,7 @@ fn of_consumer(consumer: &Consumer, scope: &Options) -> Vec<Concern> {
         concerns.push(Concern::warning(name, "busy item", text, next));
     }
     if let Some(last) = consumer.retrying.as_ref().filter(|_| !consumer.is_paused) {
-        let trace = Suggest::Trace.of(&last.event_id, scope).comment(format!("shows what {name} retries"));
+        let trace = Suggest::Trace.of(&last.event_id, scope).which(&format!("shows what {name} retries"));
         let retries = Concern::warning(name, RETRYING, format!("{name} retries messages"), trace);
         concerns.push(Concern { event_id: Some(last.event_id.clone()), ..retries.caused_by(Some(&last.error)) });
     }
@@ -179,10 +183,13 @@ fn dead_letters(consumers: &[Consumer]) -> Vec<Concern> {
             move_back = move_back.option("destination-arn", &only.queue_arn);
         }
         let parts: Vec<String> = consumers.iter().map(|consumer| consumer.name.clone()).collect();
-        let (names, letters) = (parts.join(" and "), consumers.first().map_or(0, |first| first.dead_letters));
-        let logs =
-            consumers.iter().map(|consumer| read_log(consumer, "fix what it says, then send the dead letters back"));
-        let next = logs.chain([move_back.into()]).collect();
+        let names = Vec::from_iter(BTreeSet::from_iter(parts.clone())).join(" and ");
+        let letters = consumers.first().map_or(0, |first| first.dead_letters);
+        let logs = consumers.iter().map(|consumer| {
+            Text::step(1, &format!("fix what the log of {} says", consumer.name))
+                + read_log(consumer, "fix what it says, then send the dead letters back")
+        });
+        let next = logs.chain([Text::step(2, "send the dead letters back") + move_back]).collect();
         let text = format!("{} of {names}", count(letters, "dead letter"));
         Concern { needs_person: true, parts, state: "dead letters", finding: text.into(), event_id: None, next }
     };
@@ -194,7 +201,7 @@ fn quarantine(status: &Status) -> Option<Concern> {
     let parts: Vec<String> = status.quarantine.keys().cloned().collect();
     let bound = at_least(status.quarantine_has_more);
     let text = format!("{bound}{} in quarantine, of {}", count(messages, "message"), parts.join(", "));
-    let next = vec![Suggest::ListQuarantine.within(&status.scope).comment("shows what needs a person")];
+    let next = vec![Suggest::ListQuarantine.within(&status.scope).which("shows what needs a person")];
     (messages > 0).then_some(Concern {
         needs_person: true,
         parts,

@@ -64,6 +64,9 @@ pub(crate) struct Relay {
 pub(crate) struct Consumer {
     pub(crate) name: String,
     pub(crate) function: String,
+    /// Whether another function is a consumer of the same name.
+    #[serde(skip)]
+    pub(crate) has_namesake: bool,
     pub(crate) queue: String,
     /// Whether the mapping of this queue is disabled, and whether that of another queue works.
     pub(crate) is_paused: bool,

@@ -82,7 +82,7 @@ impl Reported {
         let Self { function, mistake, message, log_group } = self;
         let text = format!("{function} reported the mistake {mistake} in the last hour");
         let log = Command::read_log(log_group, "1h").option("filter-pattern", "mistake");
-        let concern = Concern::warning(function, "mistake", text, log.comment("says what to write instead"));
+        let concern = Concern::warning(function, "mistake", text, log.which("says what to write instead"));
         Concern { needs_person: !MistakeLog::is_warning(mistake), ..concern.caused_by(message.as_deref()) }
     }
 }

@@ -176,6 +176,7 @@ async fn consumer(
         is_paused: mapping.is_disabled(),
         reads_other_queue: function.queues().any(|other| other.source != *arn && !other.is_disabled()),
         function: function.name.clone(),
+        has_namesake: system.unique_name(function) != function.owner(),
         applied: metrics.map(|metrics| metrics.sum(Metric::Applied, &function.name)),
         duplicates: metrics.map(|metrics| metrics.sum(Metric::Duplicate, &function.name)),
         circuit_open: metrics.map(|metrics| metrics.recent_sum(Metric::CircuitOpen, &function.name) as usize),

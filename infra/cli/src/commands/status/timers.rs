@@ -77,7 +77,7 @@ impl Figures {
             finding: format!("{} late, that of {aggregate} by {}", self.count(self.late), wording::duration(delay))
                 .into(),
             event_id: None,
-            next: vec![Suggest::ListTimers.within(scope).comment("shows the late timers")],
+            next: vec![Suggest::ListTimers.within(scope).which("shows the late timers")],
         })
     }
 }

@@ -20,11 +20,11 @@ use crate::deployment::aws::Aws;
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::judge::{Doubt, Judge, Judgement, State};
 use crate::deployment::kept::KeptEvents;
-use crate::deployment::logs::{self, FailedAttempt, LAST_RETRY_MILLIS};
+use crate::deployment::logs::{self, FailedAttempt, Fate, LAST_RETRY_MILLIS};
 use crate::deployment::occupied;
 use crate::deployment::outbox::Row;
 use crate::deployment::queue::Queue;
-use crate::deployment::system::{Function, Mapping, Setting, System};
+use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
 use crate::shell::Suggest;
 use crate::text::{Text, text};
@@ -35,6 +35,8 @@ const USUAL_DELAY: Duration = Duration::from_secs(60);
 /// An event that was applied sooner was not retried.
 const SHORTEST_RETRY_MILLIS: i64 = 1000;
 const NO_RECORDS: &str = "no failure was found; this consumer keeps no record of what it applied";
+const UNKNOWN_SOURCE: &str =
+    "the log does not name the event's source, so trace SOURCE#ID to see whether it was applied or discarded since";
 
 /// One event on its way to one consumer.
 pub(super) struct Delivery<'a> {
@@ -108,8 +110,11 @@ impl Delivery<'_> {
             State::Doubtful(doubt) => Some(doubt),
             State::Unknown | State::Missing => None,
         };
-        if let Some(retried) = self.retried(&self.attempts().await).filter(|retried| self.can_be_retried(retried)) {
-            return Some(retried);
+        let attempts = self.attempts().await;
+        match attempts.last().filter(|last| self.can_be_in_queue(last)).map(|last| last.fate) {
+            Some(Fate::Retried) => return self.retried(&attempts),
+            Some(Fate::Rejected) => return self.ended(&attempts),
+            Some(Fate::Quarantined) | None => {}
         }
         if let Some(doubt) = doubt {
             return Some(self.doubtful(outbox, event, doubt, &judged));
@@ -139,7 +144,7 @@ impl Delivery<'_> {
         }
         if step.is_stop() && matches!(doubt, Doubt::Moved(_) | Doubt::OlderThanQueue) {
             step.next.push(
-                Suggest::Reconcile.within(&self.system.scope).comment("finds all such events, also of other entities"),
+                Suggest::Reconcile.within(&self.system.scope).which("finds all such events, also of other entities"),
             );
         }
         if *doubt == Doubt::OlderThanQueue {
@@ -169,8 +174,16 @@ impl Delivery<'_> {
     /// Explains why the consumer has no result for an event that is in no outbox. It can come from another system.
     async fn without_row(&self) -> Option<Step> {
         let attempts = self.attempts().await;
-        if let Some(retried) = self.retried(&attempts) {
-            return Some(retried);
+        if let Some(last) = attempts.last() {
+            match last.fate {
+                Fate::Retried if self.can_be_in_queue(last) => return self.retried(&attempts),
+                Fate::Retried | Fate::Rejected => return self.ended(&attempts),
+                Fate::Quarantined if self.lead.key.is_none() => {
+                    self.aws.gaps.add_expected(text!("the result of {} is not known; {UNKNOWN_SOURCE}", self.lead.id));
+                    return self.failed_earlier(&attempts);
+                }
+                Fate::Quarantined => {}
+            }
         }
         let selected = self.connections.outboxes.iter().filter(|outbox| outbox.is_selected);
         let destinations: Vec<Destination> = selected.flat_map(|outbox| outbox.routes.all()).cloned().collect();
@@ -182,7 +195,6 @@ impl Delivery<'_> {
                 &self.lead.event_type,
                 "",
             ) {
-                _ if !attempts.is_empty() && self.lead.key.is_none() => self.failed_earlier(&attempts)?,
                 Some(false) => return None,
                 _ if self.consumer.setting(Setting::InboxTable).is_none() => no_record(NO_RECORDS),
                 None => no_record("it may not receive such events"),
@@ -195,25 +207,52 @@ impl Delivery<'_> {
         logs::failed_attempts(self.aws, self.consumer, &self.lead.id, 0..=i64::MAX).await
     }
 
-    /// Returns the last failure, if the consumer will try again.
+    /// Returns the last failure of an event that the consumer will try again.
     fn retried(&self, attempts: &[FailedAttempt]) -> Option<Step> {
-        let (who, last) = (self.consumer.owner(), attempts.last().filter(|last| !last.is_quarantined)?);
+        let (who, last) = (self.consumer.owner(), attempts.last()?);
+        // The log does not say when the retry window of a message with several events has ended.
+        if self.lead.row.is_none() && self.is_overdue(last) && !self.consumer.has_paused_queue() {
+            return self.ended(attempts);
+        }
         let detail = format!("{}; it is retried, {} so far", last.error, count(attempts.len(), "attempt"));
         let mut next = vec![text!("fix the cause; {who} retries the event by itself")];
-        if self.consumer.has_paused_queue() {
-            next.extend(resume(
-                self.system.unique_name(self.consumer),
-                self.consumer.is_restored(),
-                &self.system.scope,
-            ));
-        }
+        next.extend(self.resume());
+        next.extend(self.lead.key.is_none().then(|| UNKNOWN_SOURCE.into()));
         Some(Step { next, ..Step::new(Some(last.at), who, What::Failed, detail) })
     }
 
+    /// Returns a failure after which no retry is expected, although the tables have no result.
+    fn ended(&self, attempts: &[FailedAttempt]) -> Option<Step> {
+        let (who, last) = (self.consumer.owner(), attempts.last()?);
+        let finding =
+            if last.fate == Fate::Rejected { "this failure is permanent" } else { "no later attempt was found" };
+        let detail = format!("{}; {finding}, and it is not known what became of the message", last.error);
+        let mut next = vec![
+            "look for the message in quarantine, which lists it under its first failed event once all its events have ended:".into(),
+            Suggest::ListQuarantine.within(&self.system.scope_of(self.consumer)).option("consumer", who).into(),
+            "if it is not there, look for waiting messages and dead letters:".into(),
+            Suggest::Status.within(&self.system.scope).into(),
+        ];
+        next.extend(self.resume());
+        next.extend(self.lead.key.is_none().then(|| UNKNOWN_SOURCE.into()));
+        Some(Step { next, ..Step::new(Some(last.at), who, What::Failed, detail) })
+    }
+
+    /// Returns how to resume the consumer, if any of its queues is paused.
+    fn resume(&self) -> Vec<Text> {
+        if !self.consumer.has_paused_queue() {
+            return Vec::new();
+        }
+        resume(self.system.unique_name(self.consumer), self.consumer.is_restored(), &self.system.scope)
+    }
+
+    fn is_overdue(&self, failure: &FailedAttempt) -> bool {
+        self.aws.database.now().as_millisecond() - failure.at > LAST_RETRY_MILLIS
+    }
+
     /// Returns false if the message of a failure has left the queue, as after a purge.
-    fn can_be_retried(&self, failure: &Step) -> bool {
-        let is_overdue = failure.at.is_some_and(|at| self.aws.database.now().as_millisecond() - at > LAST_RETRY_MILLIS);
-        let has_it = |queue: &Queue| queue.waiting > 0 || queue.in_flight > 0 && !is_overdue;
+    fn can_be_in_queue(&self, failure: &FailedAttempt) -> bool {
+        let has_it = |queue: &Queue| queue.waiting > 0 || queue.in_flight > 0 && !self.is_overdue(failure);
         self.consumer.queues().any(|mapping| {
             !self.connections.deleted_queues.contains(&mapping.source)
                 && self.connections.queue(&mapping.source).is_none_or(has_it)
@@ -234,14 +273,18 @@ impl Delivery<'_> {
 
     async fn read_queues(&self, record: &str, repair: Vec<Text>) -> Result<Step, Failure> {
         let (who, scope) = (self.consumer.owner(), &self.system.scope);
-        let (mut waiting, mut in_progress, mut dead) = (0, 0, 0);
-        for Mapping { source, .. } in self.consumer.queues() {
+        let (mut waiting, mut in_progress, mut dead, mut paused) = (0, 0, 0, 0);
+        for mapping in self.consumer.queues() {
+            let source = &mapping.source;
             let Some(queue) = Queue::read(self.aws, source).await? else {
                 let gap = format!("the queue {source} does not exist or cannot be read");
                 self.aws.gaps.add_expected(gap.clone());
                 return Ok(Step::new(None, who, What::NoRecord, format!("{record}; {gap}")));
             };
             (waiting, in_progress) = (waiting + queue.waiting, in_progress + queue.in_flight);
+            if mapping.is_disabled() {
+                paused += queue.waiting + queue.in_flight;
+            }
             if let Some(arn) = &queue.dead_letters {
                 dead += Queue::read(self.aws, arn).await?.unwrap_or_default().waiting;
             }
@@ -250,19 +293,24 @@ impl Delivery<'_> {
         let queues = format!("its queue has {waiting} waiting and {in_progress} in progress");
         let mut step =
             Step::new(None, who, What::NoRecord, format!("{record}; {queues}, its dead-letter queue {dead}"));
-        if self.consumer.has_paused_queue() {
-            (step.what, step.next) =
-                (What::Paused, resume(self.system.unique_name(self.consumer), self.consumer.is_restored(), scope));
-        } else if let Some(first) = self.waits_for(waiting + in_progress).await {
+        step.next = self.resume();
+        if self.consumer.is_paused() {
+            return Ok(Step { what: What::Paused, ..step });
+        } else if paused > 0 {
+            step.what = What::Paused;
+        }
+
+        // Beside a paused queue, another one can have lost the event.
+        if let Some(first) = self.waits_for(waiting + in_progress).await {
             step.detail = text!("it waits in the FIFO queue behind {first}, which is retried");
-            step.next = vec![
+            step.next.extend([
                 text!("the later events wait for {first}, so fix its cause:"),
                 Suggest::Trace.of(&first, scope).into(),
-            ];
+            ]);
         } else if wording::age(self.lead.written_at().unwrap_or_default(), self.aws.database.now()) < USUAL_DELAY {
             step.detail = text!("it may need some seconds more; {}", step.detail);
         } else {
-            if waiting + in_progress + dead > 0 {
+            if waiting + in_progress + dead > paused {
                 let log = &self.consumer.log_group;
                 step.next.push(text!("look for crashes in the log {log}, because no failure of this event was found"));
             }
@@ -281,7 +329,7 @@ impl Delivery<'_> {
         let entity = if self.lead.row.is_some() { id_in(&self.lead.aggregate) } else { &self.lead.aggregate };
         let since = self.aws.database.now().as_millisecond() - LAST_RETRY_MILLIS;
         let last = logs::failed_attempts(self.aws, self.consumer, entity, since..=i64::MAX).await.pop();
-        let last = last.filter(|last| !last.is_quarantined && last.event_id != self.lead.id)?;
+        let last = last.filter(|last| last.fate == Fate::Retried && last.event_id != self.lead.id)?;
 
         // A producer without oncebox has no setting with its source.
         let source = self.lead.key.as_deref().and_then(|key| key.split_once('#')).map(|(source, _)| source);

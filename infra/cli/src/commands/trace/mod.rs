@@ -124,7 +124,7 @@ impl Tracer<'_> {
         } else {
             trace
                 .next
-                .push(Suggest::Status.within(&self.system.scope).comment("shows consumers that are paused or crash"));
+                .push(Suggest::Status.within(&self.system.scope).which("shows consumers that are paused or crash"));
             "Check the id: only a whole id is found, not a part of it."
         };
         trace.limits.push(first.into());

@@ -1,7 +1,8 @@
 //! What to do about a message in quarantine. Each command is a line of its own, which is easy to copy.
 //!
 //! The first remedy is a redrive. A person who does the event's work saves the body, discards with `--final`, and only then
-//! changes data, so that no copy can repeat that work. Scripts run `next` unread, so that discard is a [`Conditional`].
+//! changes data, so that no copy can repeat that work. That discard cannot be undone, so it is a [`Conditional`].
+//! `next` can have alternatives, between which a person must choose.
 
 use oncebox::operations::{Advice, PendingCall, Summary};
 use oncebox::quarantine::Reason;
@@ -11,7 +12,7 @@ use crate::deployment::address::Address;
 use crate::deployment::system::{Function, Setting, System};
 use crate::shell::{Command, Suggest, quoted};
 use crate::text::{Text, text};
-use crate::wording::time;
+use crate::wording::{DISCARD_COVERS_ALL, time};
 
 pub(super) const BOOK_A_SEQUENCE: &str = "docs/operations.md#book-a-sequence";
 const BY_HAND: &str = "you will do the event's work by hand, so that no copy may ever be applied";
@@ -46,10 +47,18 @@ pub(super) struct History {
 
 impl Remedy<'_> {
     pub(super) fn next(&self) -> Vec<Text> {
-        if self.history.is_finally_discarded {
-            return self.after_final_discard();
+        let mut next = if self.history.is_finally_discarded {
+            self.after_final_discard()
+        } else {
+            self.for_call().or_else(|| self.after_repair()).unwrap_or_else(|| self.for_reason())
+        };
+
+        let discards = [Suggest::Discard, Suggest::FinalDiscard].map(|kind| self.command(kind));
+        if self.history.has_several_events && next.iter().filter_map(Text::as_command).any(|one| discards.contains(one))
+        {
+            next.insert(0, text!("the message has other events too, and {DISCARD_COVERS_ALL}"));
         }
-        self.for_call().or_else(|| self.after_repair()).unwrap_or_else(|| self.for_reason())
+        next
     }
 
     /// Returns the ways to end the message without a redrive, each with its purpose.
@@ -59,14 +68,15 @@ impl Remedy<'_> {
             save_body: Some(self.command(Suggest::SaveBody)),
             ..Conditional::new(BY_HAND, self.command(Suggest::FinalDiscard))
         };
-        match self.call {
+        let discards = match self.call {
             _ if self.history.is_finally_discarded && self.history.was_edited => vec![plain(EDIT_IS_OBSOLETE)],
             _ if !self.allows_final_discard() => Vec::new(),
             Some((_, Advice::Wait)) => Vec::new(),
             // A plain discard ends the call too, after which no replay applies the event.
             Some(_) => vec![by_hand],
             None => vec![by_hand, plain(REPLAY_LATER)],
-        }
+        };
+        discards.into_iter().map(|discard| discard.covering(self.history.has_several_events)).collect()
     }
 
     fn allows_final_discard(&self) -> bool {
@@ -88,8 +98,10 @@ impl Remedy<'_> {
             ]
         } else {
             vec![
-                "the final discard of this event has not removed this message, so repeat it:".into(),
-                self.command(Suggest::FinalDiscard).into(),
+                text!("the final discard of this event has not removed this message, so repeat it; ")
+                    + "for work by hand, first save the output of: "
+                    + self.command(Suggest::SaveBody),
+                Text::caption("then repeat the discard, before any such work") + self.command(Suggest::FinalDiscard),
                 "if the message has other data than the discarded event, that is refused; see \
                  docs/operations.md#a-final-discard-is-refused"
                     .into(),
@@ -106,13 +118,19 @@ impl Remedy<'_> {
             }
             Advice::AskProvider => vec![
                 question(call).into(),
-                self.command(Suggest::ResolveExecuted).comment("it did, and responded with this status"),
-                self.command(Suggest::ResolveNotExecuted).comment("it did not, so send it"),
+                Text::either("it did, so record that, with the status of its response")
+                    + self.command(Suggest::ResolveExecuted).comment("it did, and responded with this status"),
+                Text::or("it did not, so send the request")
+                    + self.command(Suggest::ResolveNotExecuted).comment("it did not, so send it"),
             ],
             Advice::RedriveOrDiscard => vec![
                 "the call has a response, but its effects are missing:".into(),
-                self.command(Suggest::Redrive).comment("after you have fixed the cause of the error"),
-                self.command(Suggest::ResolveRefused).comment("or if the response is a refusal, to send a new request"),
+                Text::either("fix the cause of the error, and send the message back")
+                    + self.command(Suggest::Redrive).comment("after you have fixed the cause of the error"),
+                Text::or("send a new request, if the response is a refusal")
+                    + self
+                        .command(Suggest::ResolveRefused)
+                        .comment("or if the response is a refusal, to send a new request"),
                 text!("to write the effects by hand instead, {}", self.order_by_hand()),
             ],
             Advice::Discard if !self.history.has_several_events => vec![
@@ -132,7 +150,8 @@ impl Remedy<'_> {
             vec![
                 text!("this event was {state}; remove this copy:"),
                 self.command(Suggest::Discard).into(),
-                self.command(Suggest::Redrive).comment("only if the event must be applied after all"),
+                Text::or("send it back, but only if the event must be applied after all")
+                    + self.command(Suggest::Redrive).comment("only if the event must be applied after all"),
             ]
         };
         Some(match self.history {
@@ -151,10 +170,13 @@ impl Remedy<'_> {
 
     fn for_reason(&self) -> Vec<Text> {
         let discard = self.command(Suggest::Discard);
-        let redrive = vec![
+        let mut redrive = vec![
             "fix the cause of the error, then send the message back:".into(),
             self.command(Suggest::Redrive).into(),
         ];
+        if self.entry.has_several_events() {
+            redrive.push("a redrive skips the applied events of the message; to give up only this event, first remove it with an edit".into());
+        }
         match self.entry.reason {
             Some(Reason::TooOld | Reason::Malformed) if self.entry.has_several_events() => self.edit_and_redrive(
                 "the message has other events too, so correct or remove this one, and send the message back:",
@@ -169,7 +191,8 @@ impl Remedy<'_> {
             ],
             Some(Reason::Malformed) => {
                 let advice = "if this should be an event, correct it and send it back, otherwise discard it:";
-                [self.edit_and_redrive(advice), vec![discard.comment("or only this")]].concat()
+                [self.edit_and_redrive(advice), vec![Text::or("only discard it") + discard.comment("or only this")]]
+                    .concat()
             }
             _ if self.entry.received_from.is_fifo() => {
                 let order = vec![
@@ -193,8 +216,8 @@ impl Remedy<'_> {
     fn edit_and_redrive(&self, advice: &str) -> Vec<Text> {
         vec![
             advice.into(),
-            self.command(Suggest::Edit).comment("first"),
-            self.command(Suggest::Redrive).comment("then"),
+            Text::step(1, "edit the message") + self.command(Suggest::Edit).comment("first"),
+            Text::step(2, "send it back") + self.command(Suggest::Redrive).comment("then"),
         ]
     }
 

@@ -99,7 +99,14 @@ pub(super) async fn find(aws: &Aws, system: &System, publishing: &System, text: 
         // No route need name the type of an entity, least of all that of another service's.
         Some((kind, id)) => {
             let is_of_entity = |lead: &Lead| lead.aggregate == id && ["", kind].contains(&&*lead.aggregate_type);
-            find_id(aws, system, id, Vec::new()).await.into_iter().filter(is_of_entity).collect()
+            let (of_entity, others): (Vec<_>, Vec<_>) =
+                find_id(aws, system, id, Vec::new()).await.into_iter().partition(is_of_entity);
+            if !of_entity.is_empty() {
+                return of_entity;
+            }
+            // The text can also be the key of an event that only a log knows, which has no sources.
+            let logged = others.into_iter().filter(|lead| lead.id == id && lead.key.is_none());
+            logged.map(|lead| Lead { key: Some(text.to_owned()), target: text.to_owned(), ..lead }).collect()
         }
         None => leads,
     }

@@ -222,6 +222,10 @@ impl Event {
     /// Returns the steps for people. The relay records a publication afterwards, so a consumer's time can be the earlier one.
     pub(crate) fn shown_steps(&self) -> Vec<Step> {
         let mut steps = self.timeline.steps.clone();
+        for step in steps.iter_mut().filter(|step| matches!(step.what, What::Quarantined | What::FailedEarlier)) {
+            step.detail = wording::stored_error(&step.detail.to_string()).into();
+        }
+
         let deliveries = steps.iter().filter(|step| {
             matches!(step.what, What::Applied | What::Call | What::Failed | What::FailedEarlier | What::Quarantined)
         });

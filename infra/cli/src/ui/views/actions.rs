@@ -14,6 +14,7 @@ use crate::wording::{count, printable};
 const EXECUTED: &str = "Has the provider confirmed this? The request is then never sent.";
 const NOT_EXECUTED: &str = "Has the provider confirmed this? The request is then sent again.";
 const BOTH_DISCARDS: &str = "After a discard, a replay can still apply the event. A final discard stops every copy. \
+                             Both cover all unfinished events of a message. \
                              Before you apply an event by hand, save its body, and then make a final discard.";
 
 pub(super) fn message_address(event: &str, consumer: &str) -> String {
@@ -98,8 +99,9 @@ fn redrive(label: &str, messages: &str) -> Markup {
 }
 
 fn discard(label: &str, messages: &str) -> Markup {
-    let question =
-        format!("Remove {messages} for ever, without processing? A later copy can still be applied. {NO_HANDLER_RUNS}");
+    let question = format!(
+        "Remove {messages} for ever, with all unfinished events? A later copy can still be applied. {NO_HANDLER_RUNS}"
+    );
     html! { button.danger name="verb" value="discard" data-confirm=(question) { (label) } }
 }
 
@@ -146,7 +148,7 @@ fn warnings(label: &str, warnings: &Warnings) -> Markup {
     html! {
         @for (warning, events) in &warnings.0 {
             p { strong { (label) } (printable(warning)) }
-            ul { @for event in events { li { (trace_link(event)) } } }
+            ul { @for event in events { li { (trace_link(&event.key)) } } }
         }
     }
 }

@@ -9,14 +9,14 @@ use oncebox::quarantine::Reason;
 use super::parts::{timestamp, trace_link};
 use super::{actions, quarantine};
 use crate::commands::quarantine::show::{Detail, Details};
-use crate::wording::{count, printable};
+use crate::wording::{count, printable, stored_error};
 
 pub(crate) fn page(details: &Details, allow_writes: bool) -> Markup {
     html! {
         @for message in &details.messages {
             section.card {
                 header { h2 { "In the quarantine of " (printable(&message.consumer)) } (quarantine::reason(&message.reason)) }
-                p.cause { (printable(&message.detail)) }
+                p.cause { (printable(&stored_error(&message.detail))) }
                 (actions::of_message(&message.id, &message.consumer, message.reason == Reason::Unknown.as_str(), allow_writes))
             }
             div.halves {
@@ -58,7 +58,7 @@ fn facts(message: &Detail) -> Markup {
 fn history(message: &Detail) -> Markup {
     let mut failures = BTreeMap::from([(message.first_failed_at, "quarantined".to_owned())]);
     let earlier = message.history.iter().filter_map(|action| action.cause.as_ref());
-    failures.extend(earlier.map(|cause| (cause.failed_at, format!("quarantined as {}", cause.error))));
+    failures.extend(earlier.map(|cause| (cause.failed_at, format!("quarantined as {}", stored_error(&cause.error)))));
     failures.insert(message.last_failed_at, format!("quarantined as {}", message.reason));
     let actions = message.history.iter().map(|action| (action.at, format!("{} by {}", action.name, action.user)));
     let entries: BTreeSet<(i64, String)> = actions.chain(failures).collect();

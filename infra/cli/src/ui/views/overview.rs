@@ -24,7 +24,7 @@ pub(crate) fn page(system: Option<&System>) -> Markup {
         @if let Some(system) = system {
             form.card.fields method="post" action="switch" {
                 div.grow { h2 { "Deliveries" } p.muted { "While a consumer is paused, its messages wait in its queue." } }
-                label { "Consumer" select name="consumer" { @for one in system.consumers() { option { (one.owner()) } } } }
+                label { "Consumer" select name="consumer" { @for one in system.consumers() { option { (system.unique_name(one)) } } } }
                 button name="enable" value="false" data-confirm="Stop delivering messages to this consumer?" { "Pause" }
                 button name="enable" value="true" { "Resume" }
             }

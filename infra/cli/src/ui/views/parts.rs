@@ -2,9 +2,10 @@
 
 use maud::{Markup, Render, html};
 
+use crate::commands::repair::Conditional;
 use crate::failure::Failure;
 use crate::progress::Progress;
-use crate::text::Text;
+use crate::text::{Part, Text};
 use crate::wording::{self, printable};
 
 /// The colour of a state, as a class. Its text says the same.
@@ -68,16 +69,26 @@ pub(crate) fn unread(gaps: &[Text]) -> Markup {
     html! { @if !gaps.is_empty() { (banner(Tone::Warning, "This answer is incomplete", list)) } }
 }
 
-/// Shows advice, and commands that can be copied. The copy has no comment, because not every shell accepts one.
+/// Shows advice, and below it the commands, which can be copied.
 pub(super) fn next_steps(lines: &[Text]) -> Markup {
+    let is_words = |part: &Part| !matches!(part, Part::Command(_) | Part::Comment(_));
     html! {
-        @for line in lines {
-            @if let Some(command) = line.as_command() {
-                div.command { code { (printable(line)) } button type="button" data-copy=(command.line()) { "Copy" } }
-            } @else {
-                p.advice { (printable(line)) }
+        @for run in lines.iter().flat_map(|line| line.parts().chunk_by(|one, next| is_words(one) && is_words(next))) {
+            @match run {
+                [Part::Command(command)] => div.command {
+                    code { (command.line()) } button type="button" data-copy=(command.line()) { "Copy" }
+                },
+                [Part::Comment(_)] => {},
+                words => p.advice { @for part in words { (part.shown()) } },
             }
         }
+    }
+}
+
+/// Shows commands below their conditions.
+pub(super) fn conditional<'a>(commands: impl IntoIterator<Item = &'a Conditional>) -> Markup {
+    html! {
+        @for (title, lines) in Conditional::sections(commands) { p { strong { (printable(&title)) ":" } } (next_steps(&lines)) }
     }
 }
 

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use oncebox::quarantine::Reason;
 
 use super::actions;
-use super::parts::{Tone, badge, empty, encoded, next_steps, timestamp, trace_link};
+use super::parts::{Tone, badge, conditional, empty, encoded, next_steps, timestamp, trace_link};
 use crate::commands::quarantine::filter::Filter;
 use crate::commands::quarantine::list::{Group, List, Message};
 use crate::deployment::system::{Function, System};
@@ -34,7 +34,7 @@ pub(crate) fn page(system: &System, filter: &Filter, list: &List, is_whole: bool
                     p.muted { "These are the first " (list.messages.len()) ". Use the filters to see the others." }
                 }
             }
-            section.card { h2 { "In the terminal" } (next_steps(&list.next())) }
+            section.card { h2 { "In the terminal" } (next_steps(&list.next())) (conditional(&list.discards())) }
         } @else if list.is_filtered {
             (empty(is_whole, "No message matches", "Clear the filters to see all messages."))
         } @else {

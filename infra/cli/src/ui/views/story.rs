@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::actions;
-use super::parts::{Tone, axis_end, badge, banner, millis, next_steps, percent, timestamp, trace_link};
+use super::parts::{Tone, axis_end, badge, banner, conditional, millis, next_steps, percent, timestamp, trace_link};
 use crate::commands::trace::story::{Event, Step, Timeline, Trace, What};
 use crate::text::text;
 use crate::wording::{self, printable};
@@ -30,8 +30,8 @@ pub(crate) fn page(trace: &Trace, is_whole: bool, allow_writes: bool) -> Markup 
             @for warning in &trace.warnings { p { "Warning: " (printable(&warning.to_string())) } }
             @for limit in &trace.limits { p { (limit) } }
             @for one in &trace.left_out { p { "Left out: " (printable(one)) } }
-            @for caution in &trace.before_replay { p { "Before a replay: " (printable(caution)) } }
-            @for one in &trace.conditional { (next_steps(&[text!("Only if {}:", one.condition), one.command.clone().into()])) }
+            @for caution in &trace.before_replay { (next_steps(&[text!("Before a replay: ") + caution])) }
+            (conditional(&trace.conditional))
             (next_steps(&trace.further_checks))
             @if trace.whole_story.is_some() { p { "Other events of its entity can have stopped. Search for the entity to see them." } }
         }))

@@ -45,6 +45,8 @@ pub(crate) struct Account {
     pub(crate) tables: BTreeMap<String, Vec<Item>>,
     /// Replaces the answer of a dry run, by the id of the event.
     pub(crate) verdicts: BTreeMap<String, Value>,
+    /// The answer of every consumer to a final discard.
+    pub(crate) discard_answer: Option<Value>,
     /// The lines in the logs of all consumers.
     pub(crate) log: Vec<Value>,
     /// The messages in flight in every queue.
@@ -285,6 +287,9 @@ impl Account {
             [_, "functions", name, "invocations"] => match call.input["dry_run"].as_array() {
                 Some(bodies) => {
                     json!({"dry_run": Value::from_iter(bodies.iter().map(|body| self.verdict(name, body)))})
+                }
+                None if call.input["final_discard"].is_object() && self.discard_answer.is_some() => {
+                    self.discard_answer.clone()?
                 }
                 None if call.input["find_lost"].is_array() => json!({"Ok": []}),
                 None if self.handlers.contains_key(name) => {

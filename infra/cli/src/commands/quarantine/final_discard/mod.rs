@@ -20,7 +20,7 @@ use oncebox::time::Deadline;
 
 use self::consumers::Consumers;
 use self::unfinished::Unfinished;
-use super::done::{Done, Outcome, Warnings};
+use super::done::{Done, EventName, Outcome, Warnings};
 use super::message::{CHANGED, NO_HANDLER_RUNS, TIMEOUT};
 use super::pace::{CONCURRENT_ACTIONS, run_each};
 use super::targets::{Selected, Targets, describe, nothing_selected};
@@ -95,7 +95,7 @@ pub(crate) async fn run(
         let commit = async |case: Case| {
             let result = discard.commit(&case, &user).await;
             if has_several && let Err(unfinished) = &result {
-                discard.note(&case, [(&case.id, unfinished.warning())]).tell(operator);
+                discard.note(&case, [(EventName::of(&case), unfinished.warning())]).tell(operator);
             }
             Outcome::from(result)
         };
@@ -170,7 +170,7 @@ impl<'a> Discard<'a> {
                 Ok(true) => open.push(case),
                 Ok(false) => done.add(Outcome::Done),
                 Err(unfinished) => {
-                    refused.add(&case.owner, unfinished.warning(), &case.id);
+                    refused.add(&case.owner, unfinished.warning(), EventName::of(&case));
                     done.add(Outcome::Failed(unfinished.into()));
                 }
             }
@@ -237,17 +237,17 @@ impl<'a> Discard<'a> {
 
     /// Fails unless a message that has left quarantine did so by a final discard.
     async fn check_removed(&self, id: &str, places: BTreeSet<removed::Place>) -> Result<(), Failure> {
-        for (owner, warning) in removed::check_final(self.aws, self.system, id, places).await? {
-            self.warnings.borrow_mut().add(&owner, &warning, id);
+        for (place, warning) in removed::check_final(self.aws, self.system, id, places).await? {
+            self.warnings.borrow_mut().add(&place.owner, &warning, EventName::new(id, &place.key));
         }
         Ok(())
     }
 
-    /// Adds warnings, each with the id of its event, and returns those that are new.
-    fn note<'w>(&self, case: &Case, warnings: impl IntoIterator<Item = (&'w String, Text)>) -> Warnings {
+    /// Adds warnings, each with its event, and returns those that are new.
+    fn note(&self, case: &Case, warnings: impl IntoIterator<Item = (EventName, Text)>) -> Warnings {
         let mut new = Warnings::default();
         for (event, warning) in warnings {
-            if self.warnings.borrow_mut().add(&case.owner, &warning, event) {
+            if self.warnings.borrow_mut().add(&case.owner, &warning, event.clone()) {
                 new.add(&case.owner, warning, event);
             }
         }
@@ -255,7 +255,7 @@ impl<'a> Discard<'a> {
     }
 
     /// Returns the warnings of a consumer's answer.
-    async fn warnings_of<'r>(&self, case: &Case, entry: &Entry, report: &'r Report) -> Vec<(&'r String, Text)> {
+    async fn warnings_of(&self, case: &Case, entry: &Entry, report: &Report) -> Vec<(EventName, Text)> {
         let (mut warnings, is_second_message) = (Vec::new(), self.committed.borrow().contains(&case.pk));
         for event in &report.events {
             let others = [
@@ -271,7 +271,7 @@ impl<'a> Discard<'a> {
             ];
             let others = others.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned());
             let texts = event.warnings().into_iter().chain(self.key_warning(case, entry, event).await).chain(others);
-            warnings.extend(texts.map(|text| (&event.id, text.into())));
+            warnings.extend(texts.map(|text| (EventName::new(&event.id, &event.key), text.into())));
         }
         warnings
     }

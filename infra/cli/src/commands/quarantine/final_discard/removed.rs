@@ -59,13 +59,13 @@ pub(super) async fn find(
     Ok(found)
 }
 
-/// Fails unless the event has a final discard in one of these places, and an inbox row in all. Returns the warnings, each with its consumer.
+/// Fails unless the event has a final discard in one of these places, and an inbox row in all. Returns the warnings, each with its place.
 pub(super) async fn check_final(
     aws: &Aws,
     system: &System,
     id: &str,
     places: BTreeSet<Place>,
-) -> Result<Vec<(String, String)>, Failure> {
+) -> Result<Vec<(Place, String)>, Failure> {
     let (mut warnings, mut is_final, mut problem) = (Vec::new(), false, None);
     for place in places {
         let Some(function) = place.function(system) else { continue };
@@ -75,14 +75,14 @@ pub(super) async fn check_final(
                 if let Some(call) = calls::find(aws, function, &place.key).await? {
                     let doubt = format!("{} may have carried out the event's call before its discard", call.provider);
                     let texts = [doubt].into_iter().chain(calls::key_warning(&call));
-                    warnings.extend(texts.map(|text| (place.owner.clone(), text)));
+                    warnings.extend(texts.map(|text| (place.clone(), text)));
                 }
                 DISCARDED_BEFORE
             }
             Some(_) => *problem.insert("the event has been applied meanwhile, so do not apply it by hand"),
             None => return Err(not_final(system, function, &place.key)),
         };
-        warnings.push((place.owner, warning.to_owned()));
+        warnings.push((place, warning.to_owned()));
     }
 
     if is_final {
@@ -90,8 +90,9 @@ pub(super) async fn check_final(
     }
     let problem =
         problem.unwrap_or("the message has left quarantine, and its consumer is not among the selected functions");
+    let event = warnings.first().map_or(id, |(place, _)| &place.key);
     Err(Failure::Failed(
-        text!("{problem}; see what happened with ") + Suggest::Trace.of(id, &system.scope).in_backticks(),
+        text!("{problem}; see what happened with ") + Suggest::Trace.of(event, &system.scope).in_backticks(),
     ))
 }
 

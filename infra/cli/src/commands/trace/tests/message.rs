@@ -11,9 +11,8 @@ use crate::commands::trace::remedy::{History, Remedy};
 use crate::deployment::system::{Function, Mapping, System};
 use crate::terminal::screen::Screen;
 use crate::text::Text;
+use crate::wording::SEVERAL_EVENTS;
 
-const SEVERAL_EVENTS: &str =
-    "later ones may have failed too, so do not discard it, but correct or remove this event and redrive the rest";
 const QUEUE: &str = "arn:aws:sqs:r:1:billing";
 
 pub(super) const PROPERTIES: [Property; 8] = [

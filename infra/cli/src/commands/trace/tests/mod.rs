@@ -8,6 +8,7 @@ mod states;
 use std::collections::BTreeSet;
 
 use self::message::{PROPERTIES, advise_all};
+use crate::text::Text;
 
 #[tokio::test]
 async fn the_advice_for_a_quarantined_message_is_as_stored() {
@@ -17,4 +18,36 @@ async fn the_advice_for_a_quarantined_message_is_as_stored() {
 
     let lines = BTreeSet::from_iter(all.iter().flat_map(|one| &one.next).map(ToString::to_string));
     insta::assert_json_snapshot!("strings_of_next", lines);
+}
+
+#[tokio::test]
+async fn the_advice_for_every_quarantined_message_is_safe_to_follow() {
+    for one in advise_all().await {
+        let (state @ [_, events, _, inbox, ..], shown) = (one.state, one.shown());
+        let check = |holds: bool, rule: &str| assert!(holds, "{rule}\n{state:?}\n{shown}");
+        check(!shown.contains("retrie") && !shown.contains("by itself"), "what has ended is not called retried");
+        check(!shown.contains(" # "), "no command has a comment");
+
+        // A person follows only one section.
+        for section in shown.split("Only if").flat_map(|part| part.split("Next:")) {
+            let words = Vec::from_iter(section.split_whitespace()).join(" ");
+            let first = |phrases: &[&str]| phrases.iter().filter_map(|phrase| words.find(phrase)).min();
+            let save = first(&["--body --json", "save the body"]);
+            let final_discard = first(&["billing --final", "with --final"]);
+            let work = first(&["do the work", "change your data"]);
+            let precedes =
+                |earlier: Option<usize>, later: Option<usize>| later.is_none() || earlier.is_some() && earlier < later;
+
+            check(precedes(save, final_discard), "the body is saved before a final discard");
+            check(precedes(final_discard, work), "the final discard precedes the work");
+            check(final_discard.is_none() || work.is_some() || inbox == "final discard", "the work has its step");
+            if events.starts_with("several") {
+                let discard = first(&["oncebox quarantine discard"]);
+                check(precedes(first(&["all unfinished events"]), discard), "a discard says what it covers");
+            }
+        }
+
+        let is_final = one.next.iter().filter_map(Text::as_command).any(|command| command.line().contains("--final"));
+        check(!is_final || inbox == "final discard", "`next` begins no final discard");
+    }
 }
