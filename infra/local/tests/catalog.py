@@ -94,15 +94,20 @@ class Catalog:
         self.binaries = Binaries(built, emulator.folder / "packages")
         self.parameters = {"Architecture": ARCHITECTURE, "SearchUrl": search_url}
         self.template = self.folder / "template.yaml"
+        self._first_view = "".join(map(self._resource, ("ViewFunction", "View", "ViewTable", "CountsTable")))
         self._first_browse = self._resource("BrowseFunction")
         self._deploy(stack.deploy, "\nResources:\n", f"\nResources:{HISTORY}")
 
     def add_view(self, prefix):
-        resources = "".join(map(self._resource, ("ViewFunction", "View", "ViewTable", "CountsTable")))
-        self._deploy(stack.update, "\nResources:\n", f"\nResources:\n{renamed_view(resources, prefix)}")
+        self._deploy(stack.update, "\nResources:\n", f"\nResources:\n{renamed_view(self._first_view, prefix)}")
 
     def browse_view(self, prefix):
         self._deploy(stack.update, self._resource("BrowseFunction"), renamed_view(self._first_browse, prefix))
+
+    def remove_first_view(self):
+        """Needs an empty queue, and no traffic."""
+        self.template.write_text(re.sub(r"(DependsOn: \[?)View\b", r"\1NewView", self.template.read_text()))
+        self._deploy(stack.update, self._resource("ViewFunction") + self._resource("View"), "")
 
     def _resource(self, name):
         return re.search(rf"(?m)^  {name}:\n(    .*\n)+", self.template.read_text())[0]
@@ -170,10 +175,10 @@ class Catalog:
             return False
         return not any("pending" in row for row in self.items("outbox"))
 
-    def log_lines(self, word):
+    def log_lines(self, functions, word):
         """Yields the lines with this word. Without a filter, the emulator would return only the first 10,000 of each function."""
         paginator = self.aws["logs"].get_paginator("filter_log_events")
-        for function in self.names.functions.values():
+        for function in (self.names.functions[name] for name in functions):
             for group in self.aws["logs"].describe_log_groups(logGroupNamePrefix=f"/aws/lambda/{function}")["logGroups"]:
                 for page in paginator.paginate(logGroupName=group["logGroupName"], filterPattern=word):
                     yield from (event["message"] for event in page["events"])

@@ -121,6 +121,14 @@ def count_wrong(catalog, index, *views):
     return wrong + differences("history", {item["sku"]: item["changes"] for item in catalog.items("history")}, catalog.changes)
 
 
+def count_failures(catalog, functions):
+    assert any('"Applied"' in line for line in catalog.log_lines(functions, "Applied")), "the consumers' logs were not found"
+    return Counter(
+        mistakes=sum('"mistake":' in line for line in catalog.log_lines(functions, "mistake")),
+        timeouts=sum("Task timed out after" in line for line in catalog.log_lines(functions, "timed")),
+    )
+
+
 def check(catalog, emulator, index):
     assert re.search(r"`(\.ignore\(.*?\))`", PAGE)[1] in (ROOT / "tests/examples/product_history.rs").read_text()
     add_old_products(catalog)
@@ -140,12 +148,16 @@ def check(catalog, emulator, index):
     catalog.settle()
     catalog.browse_view("new")
     view, wrong = documents(catalog.items("view")), count_wrong(catalog, index, "view", "new-view")
+    # The stack loses the view's log and its dead-letter queue.
+    failures = count_failures(catalog, ["view"])
+    assert not any(depth(catalog.aws, queue) for queue in catalog.names.dlqs.values()), "a consumer has dead letters"
+    catalog.remove_first_view()
 
     print("Restoring the publisher's table, and filling new tables", flush=True)
     ghosts_removed = restore_and_repair(catalog, index)
     wrong += count_wrong(catalog, index, "restored-view")
 
-    assert any('"Applied"' in line for line in catalog.log_lines("Applied")), "the consumers' logs were not found"
+    failures += count_failures(catalog, catalog.names.functions)
     return {
         "entities": sum("kind" not in row for row in catalog.items("products")),
         "changes": catalog.changes.total(),
@@ -154,9 +166,9 @@ def check(catalog, emulator, index):
         "ghosts_removed": ghosts_removed,
         "wrong": wrong,
         "quarantined": len(catalog.items("quarantine")) + sum(depth(catalog.aws, queue) for queue in catalog.names.dlqs.values()),
-        "mistakes": sum('"mistake":' in line for line in catalog.log_lines("mistake")),
+        "mistakes": failures["mistakes"],
         "denied": len(denials(emulator)),
-        "timeouts": sum("Task timed out after" in line for line in catalog.log_lines("timed")),
+        "timeouts": failures["timeouts"],
         "api_errors": catalog.api_errors,
     }
 
