@@ -1,4 +1,5 @@
 //! Calls as effects: their results, a crash at every step, and the network.
+mod answers;
 mod breaker;
 mod choices;
 mod clients;

@@ -1,6 +1,8 @@
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::effect::error::HandlerError;
+use crate::event::lenient;
+use crate::event::shape::{self, Mismatch};
 use crate::telemetry::Mistake;
 
 /// Bytes of one header that is kept.
@@ -114,22 +116,18 @@ impl Response {
         Self { request_body: request_body.to_vec(), ..self }
     }
 
-    /// Parses the body as JSON.
+    /// Parses the body as JSON. As in an event, it can have a byte order mark, and an integer can be `250.0`.
     ///
     /// # Errors
-    /// Returns a permanent error without payload if the body is incomplete or does not have the shape of `T`.
+    /// Returns a permanent error if the body is incomplete or does not have the shape of `T`. The error names the field,
+    /// and quotes no value.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, HandlerError> {
-        if self.truncated {
-            let bytes = self.body.len();
-            return Err(HandlerError::permanent(format!("the provider's response is longer than {bytes} bytes")));
-        }
-        serde_json::from_slice(&self.body).map_err(|error| {
-            HandlerError::permanent(format!(
-                "the provider's response does not have the expected shape (line {}, column {})",
-                error.line(),
-                error.column()
-            ))
-        })
+        let parsed = if self.truncated {
+            Err(format!("is longer than {} bytes", self.body.len()))
+        } else {
+            serde_json::from_slice(&self.body).or_else(|_| parse_leniently(&self.body))
+        };
+        parsed.map_err(|problem| HandlerError::permanent(format!("the provider's response {problem}")))
     }
 
     /// Removes the bytes of the body that the call does not need.
@@ -156,6 +154,23 @@ impl Response {
         });
         self
     }
+}
+
+/// Parses a body that serde has refused, or says what is wrong with it.
+fn parse_leniently<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
+    // UTF-16 without a byte order mark can be valid UTF-8, in which every second byte is zero.
+    let text = str::from_utf8(body).ok().filter(|text| !text.trim_end_matches('\0').contains('\0'));
+    let text = lenient::without_bom(text.ok_or("is not UTF-8 text; if it is compressed or encoded, decode `body()`")?);
+    if text.trim().is_empty() {
+        return Err("is empty".to_owned());
+    }
+    // An error of syntax quotes nothing.
+    serde_json::from_str::<IgnoredAny>(text).map_err(|error| format!("is not JSON: {error}"))?;
+
+    shape::read(text).map_err(|Mismatch { line, column, cause }| {
+        let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+        format!("does not have the expected shape (line {line}, column {column}){cause}")
+    })
 }
 
 #[cfg(test)]

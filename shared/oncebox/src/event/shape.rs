@@ -16,16 +16,32 @@ const MISSING: &str = "missing field `";
 /// How many bytes of data are parsed again at most to find a field that serde does not name.
 const MAX_SEARCHED_BYTES: usize = 1 << 20;
 
-/// Parses the data of an event. Languages with one type of number can write an integer as `250.0`.
-pub(crate) fn parse<E: DeserializeOwned>(event: &Envelope) -> Result<E, Malformed> {
-    if let Ok(data) = serde_json::from_str(event.data.get()) {
+/// Where and why JSON does not fit a type.
+pub(crate) struct Mismatch {
+    pub(crate) line: usize,
+    pub(crate) column: usize,
+    pub(crate) cause: Option<String>,
+}
+
+/// Parses valid JSON. Languages with one type of number can write an integer as `250.0`.
+pub(crate) fn read<E: DeserializeOwned>(json: &str) -> Result<E, Mismatch> {
+    if let Ok(data) = serde_json::from_str(json) {
         return Ok(data);
     }
-    let data = lenient::with_integers(event.data.get());
-    serde_json::from_str(&data).map_err(|error| {
+    let json = lenient::with_integers(json);
+    serde_json::from_str(&json).map_err(|error| Mismatch {
+        line: error.line(),
+        column: error.column(),
+        cause: explain::<E>(&json),
+    })
+}
+
+/// Parses the data of an event.
+pub(crate) fn parse<E: DeserializeOwned>(event: &Envelope) -> Result<E, Malformed> {
+    read(event.data.get()).map_err(|Mismatch { line, column, cause }| {
         let (event_type, version) = (event.event_type.clone(), event.schema_version);
-        let problem = Malformed::Data { event_type, version, line: error.line(), column: error.column() };
-        match explain::<E>(&data) {
+        let problem = Malformed::Data { event_type, version, line, column };
+        match cause {
             Some(cause) => Malformed::Explained(format!("{problem}: {cause}")),
             None => problem,
         }
