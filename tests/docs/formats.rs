@@ -81,11 +81,13 @@ fn a_stream_through_a_pipe() {
         .time("/approximateArrivalTimestamp")
         .data(base64("/data"));
 
+    // Kinesis writes the time with an exponent, which `json!` cannot.
     let record = |second: u32| {
-        message(&json!({
-            "eventSource": "aws:kinesis", "sequenceNumber": second.to_string(), "data": ENCODED,
-            "approximateArrivalTimestamp": f64::from(second) + 0.987,
-        }))
+        let time = f64::from(second) + 0.987;
+        SqsMessage::body(format!(
+            r#"{{"eventSource": "aws:kinesis", "sequenceNumber": "{second}", "data": "{ENCODED}",
+                "approximateArrivalTimestamp": {time:E}}}"#
+        ))
     };
     check(kinesis.clone(), "Measured", |attempt| record(1_799_999_000 + attempt));
 

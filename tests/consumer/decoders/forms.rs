@@ -55,6 +55,27 @@ fn a_time_is_read_or_refused_but_never_ignored() {
 }
 
 #[test]
+fn an_epoch_time_with_an_exponent_is_read_exactly() {
+    // `json!` would write no exponent.
+    let sold = |at: &str| SqsMessage::body(format!(r#"{{"id": {at:?}, "at": {at}}}"#));
+    let times = [
+        "1.799999717170000001E9",
+        "1.799999717170000001e+12",
+        "1.799999717170000001E15",
+        "0.1799999717170000001e10",
+        "1799999717170000001e-9",
+        r#""1.799999717170000001E9""#,
+    ];
+    checking(sales().time("/at"), |event: Message<Value>| {
+        assert_eq!(event.occurred_at().unwrap().as_nanosecond(), 1_799_999_717_170_000_001)
+    })
+    .when_batch(times.map(sold))
+    .then_applied()
+    .when_batch(["1.79999971717E8", "-1.79999971717E8", "1.5E-9", "1.5E999999999999", "0.0E9"].map(sold))
+    .then_quarantined(Reason::Malformed, "10, 13, 16 or 19 digits");
+}
+
+#[test]
 fn an_extension_can_be_a_boolean() {
     checking(sales().extension("live", "/live"), |event: Message<Value>| {
         assert_eq!(event.extension("live"), Some("true"))

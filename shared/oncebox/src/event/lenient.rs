@@ -114,13 +114,20 @@ pub(crate) fn time(text: &str) -> Option<Timestamp> {
         .or_else(|| rfc2822::DateTimeParser::new().parse_timestamp(text).ok())
 }
 
-/// Takes the unit from the number of digits, which is certain for the years 2001 to 2286.
+/// Takes the unit from the number of digits, which is certain for the years 2001 to 2286. An exponent, as Kinesis writes
+/// it, only moves the point, so nothing is rounded.
 fn epoch_time(text: &str) -> Option<Timestamp> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let digits = whole.chars().chain(fraction.chars());
-    if !matches!(whole.len(), 10 | 13 | 16 | 19) || !digits.clone().all(|digit| digit.is_ascii_digit()) {
+    let (digits, before_point) = if text.contains(['e', 'E']) {
+        let exact = exact_number(text)?;
+        let (digits, exponent) = exact.split_once('e')?;
+        (digits.to_owned(), digits.len().checked_add_signed(exponent.parse().ok()?)?)
+    } else {
+        let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+        ([whole, fraction].concat(), whole.len())
+    };
+    if !matches!(before_point, 10 | 13 | 16 | 19) || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
         return None;
     }
-    let nanoseconds: String = digits.chain(std::iter::repeat('0')).take(19).collect();
+    let nanoseconds: String = digits.chars().chain(std::iter::repeat('0')).take(19).collect();
     Timestamp::from_nanosecond(nanoseconds.parse().ok()?).ok()
 }
