@@ -3,6 +3,7 @@
 import re
 import unittest
 
+import sources
 from bootstrap import ROOT
 
 PAGES = [ROOT / name for name in ("README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md", "events/samples/README.md",
@@ -10,12 +11,25 @@ PAGES = [ROOT / name for name in ("README.md", "CONTRIBUTING.md", "CHANGELOG.md"
                                 "infra/README.md", "infra/dev/README.md", "tests/bench/README.md", "infra/check/README.md",
                                 "examples/tickets/README.md", "functions/README.md", "ARCHITECTURE.md", "RELEASING.md")]
 PAGES += [ROOT / "examples/catalog/README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+SHELLS = ("", "sh", "bash", "zsh", "shell", "console")
 
 
 def anchors(text: str) -> set[str]:
     """Returns the anchors of all headings, as GitHub creates them."""
     titles = re.findall(r"^#+ (.*)$", text, re.MULTILINE)
     return {re.sub(r"[^\w -]", "", title.lower()).strip().replace(" ", "-") for title in titles}
+
+
+def pasted(text):
+    """Returns what a reader pastes: shell samples that are no scripts, and commands in a sentence."""
+    blocks = re.findall(r"^[ >]*```(\w*).*?\n(.*?)^[ >]*```", text, re.MULTILINE | re.DOTALL)
+    samples = [code for language, code in blocks if language in SHELLS and not code.lstrip().startswith("#!")]
+    return samples + re.findall(r"`((?:aws|cargo|make|npx|oncebox|sam|terraform) [^`\n]*)`", text)
+
+
+def shell_comments(text):
+    quoted_or_comment = r"""\\.|'[^']*'|"(?:\\.|[^"\\])*"|(?<![^\s;&|])(#[^\n]*)"""
+    return [comment for code in pasted(text) for comment in re.findall(quoted_or_comment, code, re.DOTALL) if comment]
 
 
 class Docs(unittest.TestCase):
@@ -38,6 +52,23 @@ class Docs(unittest.TestCase):
                 self.assertTrue((ROOT / "events" / "samples" / name).exists(), f"{page.name}: {name}")
             for target in re.findall(r"(?:^|`)(?:[A-Z-]+=\S+ )*make ([a-z0-9-]+)", text, re.MULTILINE):
                 self.assertIn(target, targets, page.name)
+
+    def test_no_shell_sample_has_a_comment(self):
+        pages = sources.listed(ROOT, "*.md")
+        self.assertIn("templates/starter/README.md", pages)
+        found = [f"{page}: {comment}" for page in pages for comment in shell_comments((ROOT / page).read_text())]
+        self.assertEqual(found, [], "an interactive zsh knows no comments; explain the command before or after its block")
+
+    def test_no_shell_sample_means_something_else_in_zsh(self):
+        samples = "\n".join(code for page in sources.listed(ROOT, "*.md") for code in pasted((ROOT / page).read_text()))
+        self.assertEqual(re.findall(r"\$\w+(?::[a-zA-Z]|\[)", samples), [], "zsh reads a modifier or an index; write ${name}")
+        self.assertEqual(re.findall(r"\brm .*[ /]\*\s", samples), [], "zsh asks first, and takes the next pasted line as the answer")
+
+    def test_a_comment_differs_from_other_hash_signs(self):
+        for code in ("make demo   # it's one", "# it's one\nmake demo", "url='a'\t# it's one", "ls;# it's one"):
+            self.assertEqual(shell_comments(f"1. Run:\n\n   ```sh\n   {code}\n   ```\n"), ["# it's one"])
+        for code in ("oncebox trace /tills#s4", "echo 'SET #a' \"b #c\" \\#d $#", "#!/bin/sh\n# a script"):
+            self.assertEqual(shell_comments(f"```sh\n{code}\n```\n\n# Title\n\n```yaml\n# YAML\n```\n"), [])
 
     def test_each_sam_deploy_has_its_stack_as_s3_prefix(self):
         text = "".join(page.read_text() for page in PAGES).replace("\\\n", " ")
