@@ -90,6 +90,7 @@ fn null_counts_as_missing_and_unknown_attributes_stay() {
         "sku": { "S": "lamp" }, "name": { "S": "" },
         "version": none, "category": none, "tags": none, "kind": none,
         "weight": { "N": "0.1" }, "photo": { "B": "AAE=" }, "sizes": { "NS": ["1.5", "2"] },
+        "thumbnails": { "BS": ["AA==", "AQ=="] },
     }));
     system(tables().item("products", row))
         .seeds([0])

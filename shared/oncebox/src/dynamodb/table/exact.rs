@@ -76,6 +76,8 @@ macro_rules! methods {
                     _ => plain(AttributeValue::N(text)).$method($($name,)* visitor),
                 },
                 AttributeValue::Ns(texts) => list(texts.into_iter().map(AttributeValue::N), long, visitor),
+                // JSON has no bytes, so each member becomes a list of numbers.
+                AttributeValue::Bs(all) if is_json(target) => visitor.visit_seq(SeqDeserializer::new(all.into_iter())),
                 AttributeValue::L(values) => list(values.into_iter(), long, visitor),
                 AttributeValue::M(members) => visitor.visit_map(MapMembers::new(members, long)),
                 other => plain(other).$method($($name,)* visitor),
