@@ -17,6 +17,8 @@ use crate::wording::{DISCARD_COVERS_ALL, time};
 pub(super) const BOOK_A_SEQUENCE: &str = "docs/operations.md#book-a-sequence";
 const BY_HAND: &str = "you will do the event's work by hand, so that no copy may ever be applied";
 const REPLAY_LATER: &str = "you want to remove the message, but still be able to replay the event";
+const DISCARDED_BEFORE: &str = "discarded before, so its effect may have been made by hand";
+const APPLIED_AFTER_EDIT: &str = "applied after an edit";
 const EDIT_IS_OBSOLETE: &str = "the edited message has no other event that must be applied";
 
 /// One message, and what has happened to its event.
@@ -154,16 +156,22 @@ impl Remedy<'_> {
                     + self.command(Suggest::Redrive).comment("only if the event must be applied after all"),
             ]
         };
+        let remove_event = |state| {
+            self.edit_and_redrive(&format!(
+                "this event was {state}; unless it must be applied after all, remove it from its message, and send \
+                 the other events back:"
+            ))
+        };
         Some(match self.history {
-            History { was_discarded: true, has_several_events: false, .. } => {
-                remove_copy("discarded before, so its effect may have been made by hand")
-            }
+            History { was_discarded: true, has_several_events: false, .. } => remove_copy(DISCARDED_BEFORE),
             History { is_applied: true, was_edited: true, has_several_events: false, .. } => {
-                remove_copy("applied after an edit")
+                remove_copy(APPLIED_AFTER_EDIT)
             }
             History { awaits_redrive: true, .. } => {
                 vec!["send the edited message back:".into(), self.command(Suggest::Redrive).into()]
             }
+            History { was_discarded: true, is_applied: false, .. } => remove_event(DISCARDED_BEFORE),
+            History { is_applied: true, was_edited: true, .. } => remove_event(APPLIED_AFTER_EDIT),
             _ => return None,
         })
     }
