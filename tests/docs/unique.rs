@@ -1,7 +1,6 @@
 //! The recipe "Keep a value unique" of docs/how-to/tables.md.
 
 use axum::extract::{Path, State};
-use axum::response::Response;
 use axum::{Json, Router, routing::post};
 use oncebox::prelude::*;
 use oncebox_testing::{Given, HttpRequest, Run, System};
@@ -22,7 +21,12 @@ fn address(user: &User) -> Option<String> {
     Some(user.email.as_ref()?.trim().to_lowercase()).filter(|email| !email.is_empty())
 }
 
-async fn set_email(commit: Commit, app: State<Table>, Path(id): Path<String>, user: Json<User>) -> Response {
+async fn set_email(
+    commit: Commit,
+    State(app): State<Table>,
+    Path(id): Path<String>,
+    Json(user): Json<User>,
+) -> axum::response::Response {
     let decide = async |reads: Reads| {
         let old = reads.get_item(&app, (&id, "USER")).await?.as_ref().and_then(address);
         let new = address(&user);

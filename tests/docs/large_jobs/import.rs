@@ -26,6 +26,7 @@ async fn import(file: Import, outbox: Outbox, products: Table) -> Result<(), Err
         let Err(error) = outbox.run::<_, Error>(decide).await else { continue };
         let cause = match error.downcast_ref() {
             Some(CommitError::AlreadyCommitted { .. }) => continue,
+            // `index` counts the writes, and each row has one.
             Some(CommitError::ConditionFailed { index, .. }) => format!("{} is in use", rows[*index]["sku"]),
             _ => redacted_message(&*error),
         };

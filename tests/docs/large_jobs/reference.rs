@@ -4,7 +4,6 @@ use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use axum::extract::{Path, State};
-use axum::response::Response;
 use axum::routing::post;
 use oncebox::prelude::*;
 use oncebox_testing::{Given, HttpRequest, Run, System};
@@ -23,7 +22,7 @@ async fn file_report(
     State(bucket): State<Bucket>,
     Path(report_id): Path<String>,
     text: String,
-) -> Result<Response, ApiError> {
+) -> Result<axum::response::Response, ApiError> {
     let object_key = format!("{report_id}/{}", hex::encode(Sha256::digest(&text)));
     bucket.put(&object_key, text).await?;
     let filed = ReportFiled { report_id, object_key };
