@@ -1,5 +1,8 @@
 """The releases that `make compat` guards."""
 
+import os
+import unittest
+
 # Oldest first. To add a release, add its commit.
 ALL = (
     "0d5e804",
@@ -20,6 +23,11 @@ FIRST, *RELEASES = ALL
 
 # Linking and running is slow, so only these run their tests and take turns on the emulator. Programs of the others are type-checked.
 OLDEST, NEWEST = RELEASES[0], RELEASES[-1]
+
+# `.ci/run` must not grow with each release. It sets QUICK, which leaves out the programs of the releases in between.
+IS_QUICK = os.environ.get("QUICK") == "1"
+WITH_PROGRAMS = [OLDEST, NEWEST] if IS_QUICK else RELEASES
+in_between = unittest.skipIf(IS_QUICK, "it builds a release in between; run it without QUICK=1")
 
 # Its stacks must still get timers, and its binaries must run beside waiting ones.
 BEFORE_TIMERS = "732a9cd"

@@ -4,7 +4,7 @@ import functools
 import unittest
 
 from build import HERE, OUT, Package, compile_file, for_each, functions, released, run, sources, today
-from releases import BEFORE_GUARDS, NEWEST, OLDEST, RELEASES
+from releases import BEFORE_GUARDS, NEWEST, OLDEST, WITH_PROGRAMS
 
 
 def built(commit):
@@ -20,7 +20,7 @@ def crates(commit):
 def distinct(folder):
     """Returns one release for each version of a folder. The oldest and the newest come first, because they also run their tests."""
     by_content = {}
-    for commit in (NEWEST, OLDEST, *RELEASES):
+    for commit in (NEWEST, OLDEST, *WITH_PROGRAMS):
         if (sources(commit) / folder).exists():
             by_content.setdefault(run("git", "rev-parse", f"{commit}:{folder}"), commit)
     return list(by_content.values())
@@ -28,7 +28,7 @@ def distinct(folder):
 
 class Programs(unittest.TestCase):
     def setUp(self):
-        for_each(RELEASES, crates)
+        for_each(WITH_PROGRAMS, crates)
 
     def passes(self, commit, package, tests, crates, *arguments):
         program = package.compile(tests, built(commit) / package.name / "tests", crates, "--test")
@@ -77,7 +77,7 @@ class Programs(unittest.TestCase):
         for_each([(commit, folder) for folder in folders for commit in distinct(folder)], check)
 
     def test_the_examples_and_the_tests_of_the_library_compile(self):
-        packages = {commit: Package(sources(commit) / "tests", "fault-injection") for commit in RELEASES}
+        packages = {commit: Package(sources(commit) / "tests", "fault-injection") for commit in WITH_PROGRAMS}
         with_harness = {commit: tests.check(built(commit), crates(commit)) for commit, tests in packages.items()}
 
         def check(job):

@@ -3,7 +3,7 @@
 import unittest
 
 from build import HERE, OUT, compile_file, for_each, released, run, today
-from releases import BEFORE_FINAL_DISCARDS, NEWEST, RELEASES
+from releases import BEFORE_FINAL_DISCARDS, NEWEST, RELEASES, in_between
 
 BUILT = OUT / "stored"
 # Building a release takes about a minute. One that is left out stores the same format as the one before it.
@@ -48,5 +48,6 @@ class Stored(unittest.TestCase):
     def test_a_route_moves_from_the_api_of_a_release_to_a_router_and_back(self):
         self.assertRegex(run_beside("4df894d4", "requests", "axum"), r"ok\. 1 passed")
 
+    @in_between
     def test_a_final_discard_holds_after_a_rollback(self):
         self.assertRegex(run_beside(BEFORE_FINAL_DISCARDS, "discards", "lambda_runtime", "tokio"), r"ok\. 3 passed")

@@ -8,7 +8,7 @@ import unittest
 from pathlib import Path
 
 from build import OUT, ROOT, binaries_of_today, for_each, functions, released, sources
-from releases import BEFORE_TIMERS, NEWEST, OLDEST
+from releases import BEFORE_TIMERS, NEWEST, OLDEST, in_between
 
 sys.path += [str(ROOT / "infra" / "local"), str(ROOT / "infra" / "dev")]
 import faults  # noqa: E402
@@ -75,6 +75,7 @@ class Turns(unittest.TestCase):
         self.assertEqual((findings.lost, findings.doubled, findings.unexplained), ([], [], []))
         self.assertGreater(findings.keys["duplicates_absorbed"], 0)
 
+    @in_between
     def test_a_release_without_timers_runs_beside_waiting_ones(self):
         old, today = binaries_of(BEFORE_TIMERS), binaries_of_today()
         settings = ["--env=inventory:PAYMENT_TIMEOUT_SECONDS=86400", f"--env={timeouts.FIRING}:TIMERS_LOOK_AHEAD_SECONDS=0"]
