@@ -13,6 +13,12 @@ fn plans() -> impl Iterator<Item = Plan> {
     (1..=8).map(|seed| Plan { accounts: 5, orders: 12, ..Plan::without_outages(seed) })
 }
 
+/// The plans of the slowest tests, which are all of them only in `make check-whole`. The third has a restore.
+fn first_plans() -> impl Iterator<Item = Plan> {
+    let is_whole = std::env::var("WHOLE").as_deref() == Ok("1");
+    plans().filter(move |plan| is_whole || plan.seed <= 3)
+}
+
 #[test]
 fn the_same_seed_gives_the_same_run_in_another_process() {
     let mut small = (1..).map(Plan::without_outages).filter(|plan| plan.accounts * plan.orders <= 30);
@@ -37,7 +43,7 @@ fn the_same_seed_gives_the_same_run_in_another_process() {
 
 #[test]
 fn every_event_has_its_effect_once_although_single_calls_fail() {
-    for plan in plans() {
+    for plan in first_plans() {
         let report = run(&plan, None);
         assert!(report.deliveries > 200 && report.deployments > 0 && report.timers_fired > 0);
         assert!(report.replayed_responses >= 30 && report.final_discards > 0);
@@ -102,7 +108,7 @@ fn a_function_that_cannot_start_for_9_hours_never_sees_its_messages() {
 
 #[test]
 fn the_mistake_of_every_mutant_is_found() {
-    for plan in plans() {
+    for plan in first_plans() {
         let findings = run(&plan, Some(Mutant::Control)).findings;
         assert!(findings.is_empty(), "without a mistake: {findings:?}");
     }
