@@ -25,9 +25,9 @@ CHECKS = $(sort $(shell grep -o '^check-[a-z0-9-]*' Makefile))
 
 help: ## list the targets
 	$(call group,Daily work,demo quick test fmt lint)
-	$(call group,More tests,test-rust test-all test-rest test-rules test-demo test-guides test-scripts)
-	$(call group,Other parts of .ci/run,lint-rust lint-scripts doc site compat validate cdk terraform)
-	$(call group,Slow checks (see CONTRIBUTING.md),$(CHECKS) sim explore bench latency)
+	$(call group,More tests,test-rust test-all test-rest test-suites test-rules test-demo test-guides test-scripts)
+	$(call group,Other parts of .ci/run,lint-rust lint-scripts doc site validate cdk terraform)
+	$(call group,Slow checks (see CONTRIBUTING.md),$(CHECKS) compat sim explore bench latency)
 	$(call group,Releases,version repository build-release package bundle picture)
 	$(call group,Tools,build watch demo-stop test-tools examples browser clean-local help)
 
@@ -104,12 +104,18 @@ any = (none() $(foreach name,$(2),| $(1)($(name))))
 LIBRARIES := (kind(lib) - $(call any,package,$(SIMULATIONS)))
 TESTED := (($(LIBRARIES) | $(call any,binary,$(SUITES))) - $(call any,test,$(SLOW_TESTS))) | test(=$(END_TO_END))
 
-test-rest: test-tools build ## run the tests of test-all, except for those of test and test-rules
-	$(NEXTEST) nextest run --workspace --all-targets $(FEATURES) -E 'not ($(TESTED))'
-	@# Not beside nextest, because functions time out when too many emulators share two cores. The longest suite starts first.
-	echo test-scripts test-demo test-guides | xargs -n 1 -P 2 $(MAKE)
+# `.ci/run` sets a command that also measures each part.
+RUN = $(MAKE)
 
-.PHONY: test-rules test-demo test-guides test-scripts
+test-rest: test-tools build ## run the tests of test-all, except for those of test and test-rules
+	$(RUN) test-suites
+	@# Not beside nextest, because functions time out when too many emulators share two cores. The longest suite starts first.
+	echo test-scripts test-demo test-guides | xargs -n 1 -P 2 $(RUN)
+
+.PHONY: test-suites test-rules test-demo test-guides test-scripts
+test-suites: ## run the Rust tests that test leaves out
+	$(NEXTEST) nextest run --workspace --all-targets $(FEATURES) -E 'not ($(TESTED))'
+
 test-rules: ## test the lint rules
 	$(VENV) sam
 	cd infra/check && ../../.local/sam/bin/python -m unittest
@@ -176,7 +182,7 @@ infra/site/node_modules/.package-lock.json: infra/site/package-lock.json
 	@touch $@
 
 .PHONY: compat
-compat: $(BUILT) ## check that the programs and the data of earlier releases still work: ONLY=api|features|first|links|programs|stacks|stored|turns
+compat: $(BUILT) ## check that the programs and the data of earlier releases still work: QUICK=1 as in CI, ONLY=api|features|first|links|programs|stacks|stored|turns
 	$(VENV) emulator
 	cd tests/compat && ../../.local/emulator/bin/python -m unittest --verbose $(ONLY:%=test_%)
 
@@ -199,6 +205,14 @@ infra/cli/browser/node_modules/.package-lock.json: infra/cli/browser/package-loc
 .PHONY: check-page
 check-page: .local/nextest build browser ## test the page on phone and desktop, and measure it with 100,000 rows
 	ALL_SCREENS=1 ROWS=100000 $(NEXTEST) nextest run --workspace $(FEATURES) --test operator --no-capture page:: scale::
+
+.PHONY: check-whole
+check-whole: .local/nextest build ## run the whole cases of the tests that compute for minutes, of which CI runs a part
+	WHOLE=1 $(NEXTEST) nextest run --workspace --all-targets $(FEATURES) -E '$(call any,package,catalog oncebox-sim)'
+
+.PHONY: check-shells
+check-shells: ## paste each kind of command that the CLI suggests into interactive zsh and bash
+	cargo test --workspace $(FEATURES) --bin oncebox -- --ignored interactive_zsh
 
 .PHONY: check-scale
 check-scale: ## measure the CLI on scripted tables of two sizes: SIZES=21000,210000, ONCEBOX_CLI=/OTHER/BUILD, KEEP=1 only serves the larger one
@@ -241,7 +255,8 @@ terraform: $(CDK_TEMPLATE) ## check and test the Terraform modules, and compare 
 .PHONY: check-terraform
 check-terraform: build ## deploy the Terraform modules of the last commit from a git URL, send events through them, and update a released state
 	$(VENV) emulator runner
-	$(TERRAFORM_TESTS) install_test upgrade_test watch_test for_each_test removal_test
+	@# Three run at a time, because the provider waits 25 seconds for each queue.
+	printf '%s\n' moved_test pages_test upgrade_test install_test watch_test removal_test for_each_test | xargs -P 3 -I NAME sh -c '$(TERRAFORM_TESTS) NAME'
 
 .PHONY: check-adoption
 check-adoption: $(if $(NO_BUILD),,build) ## add oncebox to a running system with Terraform, and count lost and doubled messages: NO_BUILD=1, SABOTAGE=delete-policy

@@ -37,7 +37,10 @@ jobs:
           - { make: check-routes }
           - { make: check-scale }
           - { make: check-services }
+          - { make: check-shells, zsh: true }
           - { make: check-terraform, micromamba: true }
+          - { make: check-whole }
+          - { make: compat }
           - { make: explore }
           - { make: sim }
     steps:
@@ -55,6 +58,9 @@ jobs:
         run: |
           "$CONDA/bin/conda" create --yes --quiet --prefix "$RUNNER_TEMP/node" --override-channels --channel conda-forge nodejs=22.22.3
           echo "$RUNNER_TEMP/node/bin" >> "$GITHUB_PATH"
+      - name: Install zsh
+        if: matrix.zsh
+        run: sudo apt-get update && sudo apt-get install --yes zsh
       - name: Install Rust, and download the crates for the checks that build offline
         run: rustup toolchain install && cargo fetch --locked
       - run: make ${{ matrix.make }}

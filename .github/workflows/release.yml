@@ -79,6 +79,17 @@ jobs:
           persist-credentials: false
       - run: make check-arm64
 
+  compat:
+    # CI leaves out the programs of the releases between the oldest and the newest.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+        with:
+          persist-credentials: false
+          fetch-depth: 0
+      - run: make compat
+
   packages:
     needs: draft
     # The bundle's functions are for arm64, and the emulator runs them.

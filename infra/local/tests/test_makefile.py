@@ -101,5 +101,5 @@ class SlowChecks(unittest.TestCase):
     def test_each_weekly_job_installs_what_the_map_names(self):
         for target, entry in targets_of((WORKFLOWS / "checks.yml").read_text()).items():
             _, needs = map_of_checks()[target]
-            for program in ("micromamba", "node"):
+            for program in ("micromamba", "node", "zsh"):
                 self.assertEqual(entry.get(program, False), program in needs.lower(), f"{target}: {program}")
