@@ -37,7 +37,7 @@ async fn with_many_rows_each_page_shows_progress_and_needs_little_memory() {
     let site = Site::open(&aws, &["ui"]).await;
     for (path, expected) in [
         ("/live", format!("{} events unpublished", rows().min(5000))),
-        ("/quarantine", format!("sends {} messages back", rows().min(5000))),
+        ("/quarantine", format!("send {} messages back", rows().min(5000))),
         ("/trace?event=7", "The chain stopped at".to_owned()),
         ("/trace?event=nothing", "search for SOURCE#ID".to_owned()),
         ("/message?event=nothing", "is not in quarantine".to_owned()),
