@@ -19,7 +19,7 @@ use crate::wording::{DISCARD_COVERS_ALL, count};
 /// SNS and EventBridge keep no history of their subscriptions, and nothing records the earlier name of a consumer.
 pub(crate) const ONLY_LOOKS_LOST: &str = "If the consumer has subscribed later or its filter was widened, earlier events only look lost, and a replay would apply them. To leave them out, set --from to the time of that change plus 15 minutes, for which SNS can keep an old filter. If the consumer was renamed, what it applied under its earlier name looks lost too, and a replay would apply that twice.";
 
-/// A command that is right only if something holds that a person must confirm. It never stands in `next`, whose
+/// A command that is right only if something holds that a person must confirm. It is never in `next`, whose
 /// replays a script can run.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) struct Conditional {
