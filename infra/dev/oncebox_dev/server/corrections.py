@@ -3,6 +3,7 @@
 import json
 from typing import Any
 
+from hypercorn.asyncio.tcp_server import TCPServer
 from hypercorn.config import Config
 from ministack.services import cloudformation, eventbridge, lambda_svc, sqs
 from ministack.services.cloudformation import engine, provisioners
@@ -10,6 +11,7 @@ from ministack.services.cloudformation import engine, provisioners
 
 def install() -> None:
     keep_connections_open()
+    release_closed_connections()
     move_dead_letters()
     find_buses_by_arn()
     read_concurrency_as_number()
@@ -126,3 +128,18 @@ def log_crashes() -> None:
 def keep_connections_open() -> None:
     """MiniStack sets a timeout of 75 seconds, and a client that reuses a connection at that moment gets an error."""
     Config.keep_alive_timeout = property(lambda _: 3600, lambda _, _seconds: None)
+
+
+def release_closed_connections() -> None:
+    """Hypercorn holds a connection that the client has closed until its idle timeout. A running request still gets its answer."""
+    read = TCPServer._read_data
+
+    async def no_wait() -> None:
+        pass
+
+    async def read_and_release(server: Any) -> None:
+        await read(server)
+        server._idle_timeout = no_wait  # the end of a running request starts this task again
+        await server.idle_task.stop()
+
+    TCPServer._read_data = read_and_release

@@ -6,7 +6,7 @@ import select
 import threading
 import time
 from collections.abc import Callable
-from typing import Any
+from typing import IO, Any
 
 from ministack.core import iam_evaluator, lambda_runtime
 from ministack.services import dynamodb, lambda_svc, sns, sqs
@@ -98,6 +98,13 @@ def _log_verdicts(original: Original, *arguments: Any) -> dict[str, str]:
 def _whole_log(original: Original, worker: Any, **options: Any) -> Any:
     """On a busy machine, MiniStack would leave the last lines of an invocation in the pipe until the next one."""
     process, deadline = worker._proc, time.monotonic() + PIPE_SECONDS
-    while process and process.poll() is None and time.monotonic() < deadline and select.select([process.stdout], [], [], 0)[0]:
+    while process and process.poll() is None and time.monotonic() < deadline and _is_readable(process.stdout):
         time.sleep(0.005)
     return original(worker, **options)
+
+
+def _is_readable(pipe: IO[bytes]) -> bool:
+    """Uses `poll`, because `select` refuses descriptors above 1023."""
+    poller = select.poll()
+    poller.register(pipe, select.POLLIN)
+    return bool(poller.poll(0))
