@@ -24,6 +24,9 @@ PAGE = (ROOT / "docs/how-to/read-model.md").read_text()
 RCLONE = "rclone=1.73.3"
 STACK = "catalog-dev"
 PATIENCE_SECONDS = 900  # only against a hang
+# A busy machine causes timeouts: of a function, of its start, and of its requests to DynamoDB. Any other failure of the API is a defect.
+FUNCTION_TIMEOUT = re.compile(r"Sandbox\.Timedout|did not reach the Runtime API within")
+TIMEOUT_STATUSES = (503, 504)
 # It has no filter, so it receives every type.
 HISTORY = """
   HistoryFunction:
@@ -143,10 +146,12 @@ class Catalog:
             try:
                 response = invoke(self.aws, self.names.functions["browse" if method == "GET" else "edit"], request)
             except RuntimeError as error:
+                if not FUNCTION_TIMEOUT.search(str(error)):
+                    raise
                 print(error)
-                response = {"statusCode": 500}  # as API Gateway answers for a function that has failed
+                response = {"statusCode": 504}
             # The change may have been committed. Only a repeat with the same key tells.
-            if response["statusCode"] >= 500:
+            if response["statusCode"] in TIMEOUT_STATUSES:
                 self.api_errors += 1
                 print(f"Repeating a {method} after status {response['statusCode']}", flush=True)
                 return None
