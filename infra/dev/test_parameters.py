@@ -66,17 +66,23 @@ class Project(unittest.TestCase):
                 self.assertEqual((done.stdout, done.stderr), (f"--parameter-overrides={text}", ""))
 
     def test_an_old_python_is_refused_with_a_remedy_that_works(self):
-        old, new = self.folder / "old" / "python3", self.folder / "old" / "python3.12"
-        old.parent.mkdir()
-        old.write_text(f'#!/bin/sh\nexec {sys.executable} -c "import sys; sys.version_info = (3, 9); $2"\n')
+        self.assert_python_is_refused((3, 9))
+
+    def test_a_python_that_is_too_new_is_refused_with_a_remedy_that_works(self):
+        self.assert_python_is_refused((3, 16, 0))
+
+    def assert_python_is_refused(self, version):
+        wrong, right = self.folder / "bin" / "python3", self.folder / "bin" / "python3.12"
+        wrong.parent.mkdir()
+        wrong.write_text(f'#!/bin/sh\nexec {sys.executable} -c "import sys; sys.version_info = {version}; $2"\n')
         # It creates an environment whose pip and runner do nothing.
         programs = 'mkdir -p "$4/bin" && ln -s /bin/echo "$4/bin/pip" && ln -s /bin/echo "$4/bin/oncebox-dev"'
-        new.write_text(f'#!/bin/sh\n[ "$1" = -c ] && exec {sys.executable} "$@"\n{programs}\n')
-        for each in (old, new):
+        right.write_text(f'#!/bin/sh\n[ "$1" = -c ] && exec {sys.executable} "$@"\n{programs}\n')
+        for each in (wrong, right):
             each.chmod(0o755)
 
         def lint(*arguments):
-            environment = {"PATH": f"{old.parent}:/usr/bin:/bin"}
+            environment = {"PATH": f"{wrong.parent}:/usr/bin:/bin"}
             return subprocess.run(["make", "lint", *arguments], cwd=self.folder, env=environment, capture_output=True, text=True)
 
         refused = lint().stderr

@@ -25,8 +25,10 @@ sys.path.append(str(ROOT / "infra" / "dev"))
 
 # Each file names all packages with their dependencies and hashes. pip must not add others, such as zig, 400 MB that cargo-lambda
 # declares and that only a release build needs.
-# After you have changed a version, get the new hashes with `uv pip compile --no-deps --generate-hashes --no-annotate FILE`.
+# After you have changed a version, get the new hashes with `uv pip compile --universal --no-deps --generate-hashes --no-annotate FILE`.
 REQUIREMENTS = HERE / "requirements"
+# The newest Python on which an environment with this package installs. The strictest limit comes first.
+NEWEST_PYTHON = {"aws-sam-cli": (3, 14), "aws-sam-translator": (3, 15)}
 
 
 def _target() -> Path:
@@ -50,8 +52,8 @@ def ensure(name: str, python: Path | None = None) -> Path:
         raise SystemExit(f"Python 3.11 or newer is needed, this is {sys.version.split()[0]}")
     requirements = REQUIREMENTS / f"{name}.txt"
     included = [REQUIREMENTS / each for each in re.findall(r"(?m)^-r (.+)", requirements.read_text())]
-    if not python and sys.version_info >= (3, 15) and any("pydantic-core==" in each.read_text() for each in [requirements, *included]):
-        raise SystemExit(f"the pinned pydantic-core has no wheel for Python {sys.version.split()[0]}; use Python 3.11 to 3.14")
+    if not python:
+        _refuse_newer_python("".join(each.read_text() for each in [requirements, *included]))
     wanted = hashlib.sha256(b"".join(map(Path.read_bytes, [requirements, *included])) + str(python or sys.version).encode()).hexdigest()
     stamp = LOCAL / name / "pins.sha256"
     with locked(LOCAL / f"{name}.lock"):
@@ -80,6 +82,13 @@ def locked(path: Path):
     with path.open("w") as handle:
         fcntl.flock(handle, fcntl.LOCK_EX)
         yield
+
+
+def _refuse_newer_python(pins: str) -> None:
+    for package, (major, minor) in NEWEST_PYTHON.items():
+        if f"{package}==" in pins and sys.version_info[:2] > (major, minor):
+            raise SystemExit(f"the pinned {package} needs Python 3.11 to {major}.{minor}, and this is {sys.version.split()[0]}; "
+                             "put such a python3 first on your PATH")
 
 
 def _run(command: list[str]) -> None:

@@ -1,6 +1,6 @@
 """Checks oncebox in your AWS account: shows the cost, asks, probes, audits, deletes everything, and writes oncebox-report.md.
 
-It needs Python 3.11 to 3.14 and the credentials of an administrator, such as AWS_PROFILE=sandbox, on Linux, macOS or WSL.
+It needs Python 3.11 to 3.15 and the credentials of an administrator, such as AWS_PROFILE=sandbox, on Linux, macOS or WSL.
 Variables: ORDERS=200, YES=1 (do not ask), REPORT=FILE.
 Exit status: 0 all is well; 1 a probe or the audit found something; 2 the check could not run; 3 the system stopped making progress.
 """

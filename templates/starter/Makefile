@@ -55,8 +55,8 @@ ifneq ($(shell cat .local/runner/source 2>/dev/null || echo '$(RUNNER)'),$(RUNNE
 .PHONY: $(DEV)
 endif
 $(DEV):
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || \
-		{ echo 'The runner needs Python 3.11 to 3.14, and $(PYTHON) is older or missing. Install one, and add PYTHON=python3.12 or its name to this command.' >&2; exit 2; }
+	@$(PYTHON) -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 16))' || \
+		{ echo 'The runner needs Python 3.11 to 3.15, and $(PYTHON) is another version or missing. Install one, and add PYTHON=python3.12 or its name to this command.' >&2; exit 2; }
 	$(PYTHON) -m venv --clear .local/runner
 	@echo '$(RUNNER)' > .local/runner/source
 	.local/runner/bin/pip install --quiet --disable-pip-version-check '$(RUNNER)'

@@ -50,8 +50,11 @@ class Start(unittest.TestCase):
             self.assertRegex("".join(account_session.warnings()), "(?s)20 minutes.*aws login --region eu-west-1")
 
     def test_a_python_without_wheels_is_refused_before_the_installation(self):
-        with mock.patch("sys.version_info", (3, 15, 0)):
-            self.assertRaisesRegex(SystemExit, "3.11 to 3.14", bootstrap.ensure, "emulator")
+        self.enterContext(mock.patch("bootstrap.locked", side_effect=SystemExit("installs")))
+        for name, newest in (("emulator", 15), ("runner", 15), ("sam", 14)):
+            for minor, outcome in ((newest, "^installs$"), (newest + 1, f"3.11 to 3.{newest}")):
+                with self.subTest(name, minor=minor), mock.patch("sys.version_info", (3, minor, 1)):
+                    self.assertRaisesRegex(SystemExit, outcome, bootstrap.ensure, name)
 
     def test_an_old_python_gets_as_far_as_the_check_of_its_version(self):
         """macOS and Amazon Linux have Python 3.9, which fails on `X | None` unless annotations are not evaluated."""
