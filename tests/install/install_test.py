@@ -115,12 +115,14 @@ class Products:
 
     def test_cdk_deploy(self):
         project, aws = self.with_emulator(self.project())
-        self.addCleanup(project.run, "rm -rf node_modules cdk.out")
+        self.addCleanup(project.run, "rm -rf node_modules cdk.out .npmrc")
         versions = json.loads((ROOT / "infra/cdk/package.json").read_text())["devDependencies"]
         peers = {name: versions[name] for name in ("aws-cdk-lib", "constructs")}
         (project.folder / "package.json").write_text(json.dumps({"dependencies": peers}))
         shutil.copy(ROOT / "tests/install/app.js", project.folder)
+        (project.folder / ".npmrc").write_text("allow-git=none")  # the default of npm 12
         project.run(documented(INSTALL, "npm install", self.source))
+        project.run("npm ci")
         project.run(for_this_machine("cargo lambda build --release --arm64 --output-format zip"))
         project.run("cdk bootstrap --no-notices aws://000000000000/$AWS_REGION")
         project.run("cdk deploy --no-notices --app 'node app.js' --require-approval never")
