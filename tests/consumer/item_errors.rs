@@ -1,14 +1,17 @@
 //! An item that does not fit the handler's type.
 
+use aws_sdk_dynamodb::types::AttributeValue;
 use oncebox::consumer::HandlerError;
 use oncebox::effect::{Effects, Reads};
 use oncebox::event::Message;
 use oncebox_testing::{item, number, text};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer};
 
 use crate::fixture::Does::Pay;
 use crate::fixture::{Payment, builder, given, payment};
 
-#[derive(serde::Deserialize)]
+#[derive(Deserialize)]
 struct Line {
     #[serde(rename = "cents")]
     _cents: u64,
@@ -34,4 +37,45 @@ fn the_error_names_the_field_and_the_remedy_but_no_value() {
             .then_transient(cause)
             .then_transient("select one with begins_with");
     }
+}
+
+fn assert_error<T: DeserializeOwned + Send + 'static>(attribute: (&'static str, AttributeValue), cause: &str) {
+    let read = |_: Message<Payment>, reads: Reads| async move {
+        let error = reads.query("app", "PK", "ORDER#1").all_as::<T>().await.map(drop).unwrap_err();
+        assert!(!error.to_string().contains("SECRET"), "{error}");
+        Err::<Effects, HandlerError>(error)
+    };
+    given()
+        .table("app", ["PK", "SK"])
+        .item("app", item([("PK", text("ORDER#1")), ("SK", text("1")), attribute]))
+        .consumer(|kit| builder(kit).on(read).build())
+        .when(payment("a", Pay))
+        .then_transient(cause);
+}
+
+#[test]
+fn a_deserializer_that_borrows_is_named() {
+    fn length<'de, D: Deserializer<'de>>(from: D) -> Result<usize, D::Error> {
+        <&str>::deserialize(from).map(str::len)
+    }
+    #[derive(Deserialize)]
+    struct Note {
+        #[serde(rename = "text", deserialize_with = "length")]
+        _length: usize,
+    }
+    assert_error::<Note>(("text", text("SECRET")), "the field `text` has a deserializer that borrows a &str");
+    assert_error::<Note>(("text", number(1)), "the field `text` must be");
+}
+
+#[test]
+fn no_cause_is_guessed_if_a_deserializer_panics_at_an_invented_value() {
+    fn cents<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+        Ok(serde_json::Value::deserialize(from)?.as_u64().unwrap())
+    }
+    #[derive(Deserialize)]
+    struct Fee {
+        #[serde(rename = "cents", deserialize_with = "cents")]
+        _cents: u64,
+    }
+    assert_error::<Fee>(("customer", text("SECRET")), "Fee; correct the item or the type");
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use oncebox::http::Response;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
 #[derive(Debug, Default, PartialEq, Deserialize)]
@@ -48,6 +48,10 @@ fn an_error_names_the_cause_and_no_value() {
         (r#"{"receipt_url":"","amount":1.0,"fees":{"4111":-4111}}"#, "the field `fees.*` must be u64"),
         (r#"{"receipt_url":"4111","amount":1.0},"#, "is not JSON: trailing characters"),
         (r#"{"receipt_url":"4111"#, "is not JSON: EOF"),
+        (r#"{"receipt_url":"4111 \ud83d"}"#, "the field `receipt_url` has half a character"),
+        (r#"{"receipt_url":"\ud83d\u2026 4111"}"#, "the field `receipt_url` has half a character"),
+        (r#"{"receipt_url":"\ude00 4111"}"#, "the field `receipt_url` has half a character"),
+        (r#"{"fees":{"4111\ud83d":1}}"#, "has half a character"),
         ("<html>4111</html>", "is not JSON: expected value"),
         ("\u{feff}\n", "is empty"),
         ("{\0}\0", "is not UTF-8"),
@@ -56,4 +60,18 @@ fn an_error_names_the_cause_and_no_value() {
         assert!(error.contains(cause) && !error.contains("4111"), "{error}");
     }
     assert!(error(b"{\"receipt_url\":\"caf\xe9\"}").contains("is not UTF-8"));
+}
+
+#[test]
+fn a_deserializer_that_panics_at_an_invented_value_costs_only_the_explanation() {
+    fn cents<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+        Ok(Value::deserialize(from)?.as_u64().unwrap())
+    }
+    #[derive(Debug, Deserialize)]
+    struct Fee {
+        #[serde(rename = "cents", deserialize_with = "cents")]
+        _cents: u64,
+    }
+    let error = Response::new(200, "{}").json::<Fee>().unwrap_err();
+    assert!(error.is_permanent() && error.to_string().ends_with("the expected shape (line 1, column 2)"), "{error}");
 }

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use oncebox::consumer::Consumer;
-use oncebox::http::{Provider, Response};
+use oncebox::consumer::{Consumer, HandlerError};
+use oncebox::event::Message;
+use oncebox::http::{HttpCall, Provider, Request, Response};
 use oncebox::quarantine::Reason;
-use oncebox_testing::{ProviderResult, Scenario, ScriptedTransport};
-use oncebox_tests::Capture;
+use oncebox_testing::{Given, ProviderResult, Scenario, ScriptedTransport};
+use oncebox_tests::{Capture, Paid};
 use serde_json::{Value, json};
 
-use crate::consumer::{Guarantee, provider};
+use crate::consumer::{Guarantee, KEY_LIFETIME, provider};
 use crate::results::{given_provider, paid, pending_calls};
 
 const CODE: &str = "email_invalid";
@@ -118,4 +119,28 @@ fn an_event_that_the_breaker_holds_back_has_the_last_reason() {
     scenario
         .then_transient("the circuit breaker")
         .then_transient("last error: the provider responded with status 403 (email_invalid)");
+}
+
+#[test]
+fn only_a_redirect_that_can_follow_a_success_names_accept_status() {
+    for (status, can_be_success) in [(301, false), (302, true), (303, true), (307, false), (308, false)] {
+        let scenario = given_provider(Guarantee::AtMostOnce, refusing(status)).when(&paid());
+        let error = scenario.quarantined().remove(0).detail;
+        assert!(error.contains(&format!("the provider responded with status {status}; redirects are not followed")));
+        let advice = format!("only if this provider redirects after success, add .accept_status([{status}])");
+        assert_eq!(error.contains(&advice), can_be_success, "{error}");
+    }
+}
+
+#[test]
+fn an_accepted_redirect_ends_the_call() {
+    async fn post(_: Message<Paid>) -> Result<HttpCall, HandlerError> {
+        Ok(HttpCall::idempotent(Request::post("/forms"), KEY_LIFETIME).accept_status([302]))
+    }
+    let given = Given::new().strict().setting("FORMS_URL", "https://forms.test");
+    let scenario = given.function(|env| env.consumer("forms", ()).http(env.provider("FORMS")).on(post));
+    let provider = scenario.kit().provider("FORMS");
+    provider.on_send(Response::new(302, ""));
+    scenario.when(&paid()).then_applied().republished().then_duplicate();
+    assert_eq!(provider.requests().len(), 1);
 }

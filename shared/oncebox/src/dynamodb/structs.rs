@@ -62,12 +62,12 @@ pub(crate) fn to_put<T: Serialize>(table: String, value: &T) -> Result<Put, NotA
 
 /// Says why an item cannot be read as `T`, and what to do. The error of `serde_dynamo` can quote the item.
 pub(crate) fn mismatch<T: DeserializeOwned>(item: Item) -> String {
-    let cause = shape::explain::<T>(&as_json(&AttributeValue::M(item)).to_string());
+    let cause = shape::explain_item::<T>(&as_json(&AttributeValue::M(item)).to_string());
     format!(
-        "does not fit the type {}: {}; correct the item or the type, in which an Option or #[serde(default)] accepts a \
+        "does not fit the type {}{}; correct the item or the type, in which an Option or #[serde(default)] accepts a \
          missing attribute",
         type_name::<T>(),
-        cause.as_deref().unwrap_or("an attribute has another DynamoDB type than its field, such as binary for a list")
+        cause.map(|cause| format!(": {cause}")).unwrap_or_default()
     )
 }
 

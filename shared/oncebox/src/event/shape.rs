@@ -4,6 +4,7 @@
 //! has no reflection, so this module learns about the type by parsing small documents that are wrong on purpose.
 
 use std::collections::{HashMap, VecDeque};
+use std::panic::{UnwindSafe, catch_unwind};
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -13,6 +14,8 @@ use serde_path_to_error::Segment;
 use super::{Envelope, Malformed, lenient};
 
 const MISSING: &str = "missing field `";
+/// How `serde_json` reports one half of a surrogate pair, which remains when a sender cuts UTF-16 text.
+const HALF_A_CHARACTER: [&str; 2] = ["unexpected end of hex escape", "lone leading surrogate"];
 /// How many bytes of data are parsed again at most to find a field that serde does not name.
 const MAX_SEARCHED_BYTES: usize = 1 << 20;
 
@@ -49,13 +52,39 @@ pub(crate) fn parse<E: DeserializeOwned>(event: &Envelope) -> Result<E, Malforme
 }
 
 /// Returns what is wrong with `data`, such as "the field `items[2].price` must be u64".
-pub(crate) fn explain<E: DeserializeOwned>(data: &str) -> Option<String> {
-    let error = serde_path_to_error::deserialize::<_, E>(&mut serde_json::Deserializer::from_str(data)).err()?;
+fn explain<E: DeserializeOwned>(data: &str) -> Option<String> {
+    unless_panic(|| describe::<E>(data, serde_json::de::StrRead::new(data)))
+}
+
+/// Returns what is wrong with an item, given as JSON. If the JSON fits, the cause is what JSON cannot express.
+pub(crate) fn explain_item<E: DeserializeOwned>(item: &str) -> Option<String> {
+    let other_type = || "an attribute has another DynamoDB type than its field, such as binary for a list".to_owned();
+    // Like an item, a reader lends no strings.
+    let reader = serde_json::de::IoRead::new(item.as_bytes());
+    unless_panic(|| Some(describe::<E>(item, reader).unwrap_or_else(other_type)))
+}
+
+/// Leaves out the explanation if a user's deserializer panics at a value that this module has invented. An explanation
+/// must not change what happens to the event.
+fn unless_panic(explain: impl FnOnce() -> Option<String> + UnwindSafe) -> Option<String> {
+    catch_unwind(explain).ok().flatten()
+}
+
+/// Parses `data` through `reader`, and puts the error into words. Returns `None` if the data fits.
+fn describe<'a, E: DeserializeOwned>(data: &str, reader: impl serde_json::de::Read<'a>) -> Option<String> {
+    let error = serde_path_to_error::deserialize::<_, E>(&mut serde_json::Deserializer::new(reader)).err()?;
     let mut path: Vec<Segment> = error.path().iter().cloned().collect();
     let message = error.inner().to_string();
     let named_field = |start| Some(Segment::Map { key: field_after(start, &message)?.to_owned() });
     if message.starts_with("recursion limit") {
         return Some("it has more than 127 levels of nesting".to_owned());
+    }
+    if HALF_A_CHARACTER.iter().any(|start| message.starts_with(start)) {
+        let problem = "has half a character (a lone surrogate); the sender must cut text only between characters";
+        return Some(format!("{} {problem}", place::<E>(&path)));
+    }
+    if message.starts_with("invalid type: string") && expectation(&message).as_deref() == Some("a borrowed string") {
+        return Some(format!("{} has a deserializer that borrows a &str, but must take a String", place::<E>(&path)));
     }
     if let Some(field) = named_field("duplicate field `") {
         return Some(format!("{} has `{field}` twice", place::<E>(&path)));

@@ -13,6 +13,7 @@ use crate::telemetry::{Mistake, redacted_message};
 
 /// How far from now an epoch time in `Retry-After` can be.
 const MAX_EPOCH_DISTANCE: Duration = Duration::from_secs(365 * 86_400);
+const REDIRECT: &str = "redirects are not followed, so check the URL, the path and the credentials";
 
 /// An HTTP call as the effect of an event, and the effects of its response. The consumer sends it after the handler has
 /// returned it.
@@ -77,11 +78,15 @@ impl HttpCall {
 
     /// Sets the effects of the response (default: none), which are committed together with the inbox key.
     ///
+    /// `then` runs only for 2xx and the statuses of [`accept_status`](Self::accept_status). After another status, such as
+    /// 400, nothing is written.
+    ///
     /// If `then` uses values that the handler has read, take them from [`Response::request_body`], because a retry repeats
     /// the first request.
     ///
     /// `then` can run more than once, so it must only return effects. An error retries or quarantines the event, but
-    /// the provider does not carry out the call again. Report a refusal in [`check_response`](Self::check_response) instead.
+    /// the provider does not carry out the call again. If a refusal should lead to a new call, report it in
+    /// [`check_response`](Self::check_response) instead.
     pub fn then<F, Fut>(mut self, then: F) -> Self
     where
         F: Fn(Response, Reads) -> Fut + Send + Sync + 'static,
@@ -196,6 +201,10 @@ impl HttpCall {
             }
             400..500 => CallResult::Rejected(problem),
             // A redirect can follow a call that was carried out.
+            302 | 303 => self.plan.unknown(format!(
+                "{problem}; {REDIRECT}; only if this provider redirects after success, add .accept_status([{status}])"
+            )),
+            301 | 307 | 308 => self.plan.unknown(format!("{problem}; {REDIRECT}")),
             _ => self.plan.unknown(problem),
         }
     }
