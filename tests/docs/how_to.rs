@@ -9,17 +9,102 @@ mod first_http_call {
         let key_lifetime = Duration::from_secs(24 * 3600);
         Ok(HttpCall::idempotent(request, key_lifetime)
             .accept_status([402]) // a declined card is a result, not an error
-            .then(move |response, _reads| save(order.clone(), response.status(), orders.clone())))
+            .then(move |response, _reads| save(order.clone(), response, orders.clone())))
     }
 
-    async fn save(order: Message<OrderPlaced>, status: u16, orders: Table) -> Result<Effects, HandlerError> {
-        let payment = if status == 402 { "declined" } else { "captured" };
+    #[derive(serde::Deserialize)]
+    struct Capture {
+        status: String,
+    }
+
+    async fn save(
+        order: Message<OrderPlaced>,
+        response: Response,
+        orders: Table,
+    ) -> Result<Effects, HandlerError> {
+        let payment = match response.status() {
+            402 => "declined",
+            _ => match response.json::<Capture>()?.status.as_str() {
+                "succeeded" => "captured",
+                "failed" => "declined",
+                _ => return Err(HandlerError::permanent("the capture has no known final result")),
+            },
+        };
         Ok(Effects::new().apply(orders.item(&order.order_id).set("payment", payment)))
     }
 
     pub fn payment(env: &Env) -> impl Function {
         let orders = env.table("ORDERS_TABLE", ["order_id"]);
         env.consumer("payment", orders).http(env.provider("PAYMENT")).on(capture)
+    }
+
+    mod tests {
+        use futures::FutureExt;
+        use oncebox::consumer::Consumer;
+        use oncebox::operations::{PendingCalls, Resolution};
+        use oncebox::quarantine::Reason;
+        use oncebox::time::Deadline;
+        use oncebox_testing::{Given, Scenario};
+        use serde_json::json;
+
+        use super::{Duration, OrderPlaced, Response, payment};
+
+        const SUCCEEDED: &str = r#"{"status": "succeeded"}"#;
+
+        fn answered(status: u16, body: &str) -> Scenario<Consumer> {
+            let given = Given::new().strict().table("orders", ["order_id"]);
+            let scenario = given.setting("PAYMENT_URL", "https://pay.test").function(payment);
+            scenario.kit().provider("PAYMENT").on_send(Response::new(status, body));
+            scenario.when(&OrderPlaced { order_id: "o-1".into(), account_id: "a-1".into(), amount_cents: 1 })
+        }
+
+        #[test]
+        fn a_known_final_result_is_booked() {
+            for (status, body, booked) in [
+                (200, SUCCEEDED, "captured"),
+                (201, "\u{feff}{\"id\": 7,\r\n\"status\": \"succeeded\"}\r\n", "captured"),
+                (200, r#"{"status": "failed"}"#, "declined"),
+                (402, "", "declined"),
+            ] {
+                answered(status, body)
+                    .then_applied()
+                    .then_has("orders", "o-1", json!({ "payment": booked }));
+            }
+        }
+
+        #[test]
+        fn any_other_answer_is_quarantined_and_books_nothing() {
+            for (status, body, cause) in [
+                (200, r#"{"resultCode": "Refused"}"#, "it has no `status`"),
+                (200, r#"{"status": null}"#, "must be a string"),
+                (202, r#"{"status": "pending"}"#, "no known final result"),
+                (200, "<html>Sign in</html>", "is not JSON"),
+                (204, "", "is empty"),
+                (400, SUCCEEDED, "status 400"),
+            ] {
+                answered(status, body)
+                    .then_quarantined(Reason::Permanent, cause)
+                    .then_no_item("orders", ["o-1"]);
+            }
+        }
+
+        #[test]
+        fn a_pending_capture_is_booked_without_a_second_request_once_an_operator_supplies_the_body() {
+            let resolve = |scenario: Scenario<Consumer>, body: &str| {
+                let database = scenario.kit().database();
+                let deadline = Deadline::after(database.now(), Duration::from_secs(1));
+                let calls = PendingCalls::new(database, "pending-calls");
+                let call = calls.find(&scenario.quarantined()[0]).now_or_never().unwrap().unwrap();
+                let executed = Resolution::Executed(Response::new(200, body));
+                calls.resolve(&call, executed, deadline).now_or_never().unwrap().unwrap();
+                scenario.republished()
+            };
+            let scenario = answered(200, r#"{"status": "pending"}"#);
+            let scenario = resolve(scenario, "").then_quarantined(Reason::Permanent, "is empty");
+            let scenario =
+                resolve(scenario, SUCCEEDED).then_has("orders", "o-1", json!({ "payment": "captured" }));
+            assert_eq!(scenario.kit().provider("PAYMENT").requests().len(), 1);
+        }
     }
 }
 

@@ -18,8 +18,20 @@
 //!     Ok(call.then(move |response, _reads| save(event.clone(), response, payments.clone())))
 //! }
 //!
+//! #[derive(serde::Deserialize)]
+//! struct Capture {
+//!     status: String,
+//! }
+//!
 //! async fn save(event: Message<StockReserved>, response: Response, payments: Table) -> Result<Effects, HandlerError> {
-//!     let state = if response.status() == 402 { "declined" } else { "captured" };
+//!     let state = match response.status() {
+//!         402 => "declined",
+//!         _ => match response.json::<Capture>()?.status.as_str() {
+//!             "succeeded" => "captured",
+//!             "failed" => "declined",
+//!             _ => return Err(HandlerError::permanent("the capture has no known final result")),
+//!         },
+//!     };
 //!     Ok(Effects::new().apply(payments.item(&event.order_id).set("state", state)))
 //! }
 //!
@@ -29,7 +41,10 @@
 //! }
 //! ```
 //!
-//! It needs the settings `PAYMENT_URL` and `PENDING_CALLS_TABLE`.
+//! Take the field and its final values from your provider's documentation, because status 200 alone does not mean "paid".
+//! Any other answer, such as an empty or a pending one, quarantines the event.
+//!
+//! The consumer needs the settings `PAYMENT_URL` and `PENDING_CALLS_TABLE`.
 //!
 //! # Retries
 //! The consumer stores the request as a [pending call](crate::call) before it sends it. After a crash, the next delivery
