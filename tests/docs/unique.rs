@@ -8,6 +8,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 #[derive(Deserialize)]
+struct NewEmail {
+    /// Serde would otherwise read a missing or misspelled field as `null`.
+    #[serde(deserialize_with = "Option::deserialize")]
+    email: Option<String>,
+}
+
+#[derive(Deserialize)]
 struct User {
     email: Option<String>,
 }
@@ -17,21 +24,26 @@ struct Claim {
     owner: String,
 }
 
-fn address(user: &User) -> Option<String> {
-    Some(user.email.as_ref()?.trim().to_lowercase()).filter(|email| !email.is_empty())
+fn normalize(email: &str) -> String {
+    email.trim().to_lowercase()
 }
 
 async fn set_email(
     commit: Commit,
     State(app): State<Table>,
     Path(id): Path<String>,
-    Json(user): Json<User>,
+    Json(body): Json<NewEmail>,
 ) -> axum::response::Response {
     let decide = async |reads: Reads| {
-        let old = reads.get_item(&app, (&id, "USER")).await?.as_ref().and_then(address);
-        let new = address(&user);
+        let new = body.email.as_deref().map(normalize);
+        if new.as_deref() == Some("") {
+            return Err(ApiError::new(422, "the address is empty; send null to remove it"));
+        }
+
+        let user: Option<User> = reads.get_item(&app, (&id, "USER")).await?;
+        let old = user.and_then(|user| user.email).as_deref().map(normalize);
         let mut transaction = Transaction::new();
-        if let Some(old) = old.filter(|old| Some(old) != new.as_ref()) {
+        if let Some(old) = old.filter(|old| !old.is_empty() && Some(old) != new.as_ref()) {
             let claim: Option<Claim> = reads.get_item(&app, (&old, "EMAIL")).await?;
             if claim.is_some_and(|claim| claim.owner == id) {
                 transaction = transaction.apply(app.item((&old, "EMAIL")).delete());
@@ -96,12 +108,12 @@ fn only_one_of_two_concurrent_users_gets_an_address() {
 #[test]
 fn concurrent_changes_of_one_user_leave_one_claim_and_no_address_leaves_none() {
     system(&[("a", None)]).run(|run| {
-        for nothing in [None, Some(""), Some(" ")] {
+        for _ in 0..2 {
             assert_eq!(set(run, &[("a", Some("1@x.test")), ("a", Some("2@x.test"))]), [200, 200]);
             let user = run.item("app", ("a", "USER"));
             assert_eq!(claims(run), json!({user["email"].as_str().unwrap(): "a"}));
 
-            assert_eq!(set(run, &[("a", nothing)]), [200]);
+            assert_eq!(set(run, &[("a", None)]), [200]);
             assert_eq!(run.items("app"), [json!({"pk": "a", "sk": "USER", "rating": 4.5})]);
         }
     });
@@ -112,9 +124,23 @@ fn old_users_get_their_claims_through_the_route_and_release_only_their_own() {
     let old = [("a", Some("Jo@X.test")), ("b", Some("jo@x.test")), ("c", Some("")), ("d", None)];
     system(&old).run(|run| {
         for _ in 0..2 {
-            assert_eq!(old.map(|user| set(run, &[user])[0]), [200, 409, 200, 200]);
+            assert_eq!(old.map(|user| set(run, &[user])[0]), [200, 409, 422, 200]);
         }
-        assert_eq!(set(run, &[("b", Some("b@x.test"))]), [200]);
-        assert_eq!(claims(run), json!({"jo@x.test": "a", "b@x.test": "b"}));
+        assert_eq!(set(run, &[("b", Some("b@x.test")), ("c", Some("c@x.test"))]), [200, 200]);
+        assert_eq!(claims(run), json!({"jo@x.test": "a", "b@x.test": "b", "c@x.test": "c"}));
+    });
+}
+
+#[test]
+fn a_missing_misspelled_or_blank_address_is_refused_and_erases_nothing() {
+    system(&[]).run(|run| {
+        assert_eq!(set(run, &[("a", Some("jo@x.test"))]), [200]);
+        let before = run.items("app");
+        let bodies = [json!({}), json!({"Email": "new@x.test"}), json!({"email": ""}), json!({"email": " "})];
+        for (index, body) in bodies.into_iter().enumerate() {
+            let request = HttpRequest::post("/a", body).key(format!("k-{index}"));
+            assert_eq!(run.request(users, request).status(), 422);
+            assert_eq!(run.items("app"), before);
+        }
     });
 }
