@@ -5,7 +5,7 @@ use crate::orders::OrderPlaced;
 
 #[derive(Deserialize)]
 struct Article {
-    available: Option<u32>,
+    available: u32,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -15,7 +15,7 @@ struct SoldOut {
 oncebox::event!(SoldOut = "SoldOut", aggregate "Order", id order_id);
 
 async fn sell(order: Message<OrderPlaced>, reads: Reads, stock: Table) -> Result<Effects, HandlerError> {
-    let Some(Article { available: Some(1..) }) = reads.get_item(&stock, "ticket").await? else {
+    let Some(Article { available: 1.. }) = reads.get_item(&stock, "ticket").await? else {
         return Ok(Effects::new().emit(SoldOut { order_id: order.order_id.clone() }));
     };
     Ok(Effects::new().apply(stock.item("ticket").subtract("available", 1).leaving_at_least(0)))
@@ -37,12 +37,13 @@ fn the_last_tickets_are_sold_once() {
 }
 
 #[test]
-fn a_deleted_article_is_sold_out() {
+fn an_article_without_its_number_is_an_error() {
     oncebox_testing::Given::new()
         .strict()
         .table("stock", ["sku"])
         .put("stock", serde_json::json!({ "sku": "ticket", "version": 2 }))
         .function(|env| env.consumer("sales", env.table("STOCK_TABLE", ["sku"])).on(sell))
         .when(&OrderPlaced { order_id: "o-1".into(), account_id: "a-1".into(), amount_cents: 1 })
-        .then_emitted(|sold_out: &SoldOut, _| assert_eq!(sold_out.order_id, "o-1"));
+        .then_transient("it has no `available`")
+        .then_nothing_written();
 }

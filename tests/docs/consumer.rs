@@ -54,13 +54,14 @@ mod reading {
     oncebox::event!(SoldOut = "SoldOut", aggregate "Order", id order_id);
 
     #[derive(Default, Deserialize)]
+    #[serde(default)]
     struct Sales {
-        largest: Option<u32>,
+        largest: u32,
     }
 
     async fn record(order: Message<OrderPlaced>, reads: Reads, table: Table) -> Result<Effects, HandlerError> {
         let sales: Sales = reads.get_item(&table, &order.sku).await?.unwrap_or_default();
-        let largest = sales.largest.unwrap_or(0).max(order.quantity);
+        let largest = sales.largest.max(order.quantity);
         Ok(Effects::new().apply(table.item(&order.sku).set("largest", largest).add("orders", 1)))
     }
 
@@ -70,11 +71,11 @@ mod reading {
 
     #[derive(Deserialize)]
     struct Article {
-        available: Option<u32>,
+        available: u32,
     }
 
     async fn reserve(order: Message<OrderPlaced>, reads: Reads, stock: Table) -> Result<Effects, HandlerError> {
-        let Some(Article { available: Some(available) }) = reads.get_item(&stock, &order.sku).await? else {
+        let Some(Article { available }) = reads.get_item(&stock, &order.sku).await? else {
             return Err(HandlerError::permanent("the article does not exist"));
         };
         if available < order.quantity {
@@ -233,18 +234,19 @@ mod tests {
     }
 
     #[test]
-    fn a_number_can_be_missing_or_null() {
-        for row in [json!({ "sku": "tea" }), json!({ "sku": "tea", "available": null, "largest": null })] {
-            let given = |table| Given::new().strict().table(table, ["sku"]).put(table, &row);
-            given("stock")
+    fn a_default_accepts_a_missing_number_and_null_is_an_error() {
+        let (missing, null) =
+            (json!({ "sku": "tea" }), json!({ "sku": "tea", "available": null, "largest": null }));
+        let given = |table, row| Given::new().strict().table(table, ["sku"]).put(table, row);
+        for row in [&missing, &null] {
+            given("stock", row)
                 .function(inventory)
                 .when(&order("tea", 2))
-                .then_quarantined(Reason::Permanent, "does not exist");
-            given("sales").function(statistics).when(&order("tea", 2)).then_has(
-                "sales",
-                "tea",
-                json!({ "orders": 1, "largest": 2 }),
-            );
+                .then_transient("`available`")
+                .then_nothing_written();
         }
+        let record = |row| given("sales", row).function(statistics).when(&order("tea", 2));
+        record(&missing).then_has("sales", "tea", json!({ "orders": 1, "largest": 2 }));
+        record(&null).then_transient("`largest`").then_nothing_written();
     }
 }

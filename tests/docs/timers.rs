@@ -23,8 +23,7 @@ oncebox::event!(HoldEnded = "HoldEnded", aggregate "Reservation", id id);
 
 #[derive(Deserialize)]
 struct Reservation {
-    /// The tombstone of a deleted reservation has no status.
-    status: Option<String>,
+    status: String,
 }
 
 async fn hold(
@@ -47,8 +46,8 @@ async fn pay(
     reservations: Table,
 ) -> Result<Effects, HandlerError> {
     let found: Option<Reservation> = reads.get_item(&reservations, &event.id).await?;
-    if found.is_some_and(|reservation| matches!(reservation.status.as_deref(), None | Some("expired"))) {
-        return Err(HandlerError::permanent("the hold has ended, so refund the payment"));
+    if found.is_some_and(|reservation| reservation.status == "expired") {
+        return Err(HandlerError::permanent("the hold has expired, so refund the payment"));
     }
     let paid = reservations.item(&event.id).set("status", "paid");
     Ok(Effects::new().apply(paid).cancel::<HoldEnded>(&event.id, "unpaid"))
@@ -57,7 +56,7 @@ async fn pay(
 async fn expire(event: Message<HoldEnded>, reads: Reads, reservations: Table) -> Result<Effects, HandlerError> {
     // The payment can be committed after the timer has fired, and before this handler runs.
     let found: Option<Reservation> = reads.get_item(&reservations, &event.id).await?;
-    if found.is_none_or(|reservation| reservation.status.as_deref() != Some("held")) {
+    if found.is_none_or(|reservation| reservation.status != "held") {
         return Ok(Effects::new());
     }
     Ok(Effects::new().apply(reservations.item(&event.id).set("status", "expired")))
@@ -173,18 +172,18 @@ fn a_payment_that_races_the_end_of_its_hold_is_booked_or_refunded() {
 }
 
 #[test]
-fn a_deleted_reservation_stays_deleted_and_its_payment_is_refunded() {
+fn an_item_without_a_status_is_an_error_and_stays_as_it_is() {
     Given::new()
         .strict()
         .table("reservations", ["id"])
         .put("reservations", json!({ "id": "r-1", "version": 2 }))
         .function(holds)
         .when(&SeatsReserved { id: "r-1".into() })
-        .then_applied()
+        .then_transient("it has no `status`")
         .when(&HoldEnded { id: "r-1".into() })
-        .then_applied()
+        .then_transient("it has no `status`")
         .when(&PaymentReceived { id: "r-1".into() })
-        .then_quarantined(oncebox::quarantine::Reason::Permanent, "refund")
+        .then_transient("it has no `status`")
         .then_item("reservations", ["r-1"], |item| assert!(!item.contains_key("status")));
 }
 
