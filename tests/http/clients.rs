@@ -31,7 +31,7 @@ fn consumer(database: Database, call: impl Fn() -> ClientCall + Send + Sync + 's
     Consumer::new("payment", database).inbox("inbox").quarantine("quarantine").on(handler)
 }
 
-fn given(call: impl Fn() -> ClientCall + Send + Sync + 'static) -> Scenario<Consumer> {
+pub(crate) fn given(call: impl Fn() -> ClientCall + Send + Sync + 'static) -> Scenario<Consumer> {
     Given::new().consumer(|kit| consumer(kit.database(), call).pending_calls("pending-calls").build())
 }
 

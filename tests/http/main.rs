@@ -12,4 +12,5 @@ mod network;
 mod reasons;
 mod refusals;
 mod results;
+mod sdk_defaults;
 mod states;

@@ -22,10 +22,11 @@ use oncebox::http::{Transport, TransportError};
 /// let config = aws_config(ses.clone());
 /// # drop(config);
 /// ```
+#[allow(deprecated, reason = "the behaviour version is that of oncebox::aws::config")]
 pub fn aws_config(transport: impl Transport) -> SdkConfig {
     let connector = SharedHttpConnector::new(Connector(Arc::new(transport)));
     SdkConfig::builder()
-        .behavior_version(BehaviorVersion::latest())
+        .behavior_version(BehaviorVersion::v2026_01_12())
         .region(Region::new("eu-central-1"))
         .credentials_provider(SharedCredentialsProvider::new(Credentials::new("test", "test", None, None, "test")))
         .retry_config(RetryConfig::standard())

@@ -31,12 +31,15 @@ mod http;
 /// A request that takes longer than 5 s is aborted and, if that is safe, retried, because a dead connection must not
 /// use up the invocation. The SDK's protection against stalled streams is disabled, so enable it for a client that
 /// streams, such as one for S3.
+///
+/// The SDK's behaviour version is `v2026_01_12`, so a newer SDK keeps the same retries and timeouts.
 pub async fn config() -> SdkConfig {
     let timeouts = TimeoutConfig::builder()
         .connect_timeout(http::CONNECT_TIMEOUT)
         .operation_attempt_timeout(Duration::from_secs(5))
         .build();
-    let mut loader = aws_config::defaults(BehaviorVersion::latest())
+    #[allow(deprecated, reason = "docs/decisions.md says how to raise the version")]
+    let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12())
         .timeout_config(timeouts)
         // It measures the throughput of every request, but would abort a stalled one later than the timeout.
         .stalled_stream_protection(StalledStreamProtectionConfig::disabled())

@@ -4,7 +4,7 @@ use std::time::Duration;
 use aws_config::retry::RetryConfig;
 use aws_config::timeout::TimeoutConfig;
 use aws_credential_types::provider::SharedCredentialsProvider;
-use oncebox::dynamodb::Database;
+use oncebox::dynamodb::{Database, DynamoStore};
 use oncebox::relay::Publisher;
 
 use super::credentials::SignIn;
@@ -57,14 +57,13 @@ impl Aws {
         let logs = aws_sdk_cloudwatchlogs::config::Builder::from(&config)
             .retry_config(RetryConfig::standard().with_max_attempts(6));
         // A throttled read of one row must not end a long command. One that stays silent gets only three attempts.
-        let database = config
-            .to_builder()
+        let database = aws_sdk_dynamodb::config::Builder::from(&config)
             .retry_config(RetryConfig::standard().with_max_attempts(10).with_initial_backoff(Duration::from_millis(25)))
             .timeout_config(timeouts.operation_timeout(3 * REQUEST_TIMEOUT).build());
         Ok(Self {
             gaps: Gaps::default(),
             sign_in,
-            database: oncebox::aws::database(&database.build()),
+            database: Database::new(DynamoStore::new(aws_sdk_dynamodb::Client::from_conf(database.build()))),
             publisher: oncebox::aws::publisher(&config),
             cloudformation: aws_sdk_cloudformation::Client::new(&config),
             cloudwatch: aws_sdk_cloudwatch::Client::new(&config),

@@ -210,6 +210,19 @@ async fn a_replay_outlasts_throttling_and_empty_pages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_read_of_one_row_gets_more_attempts_than_the_sdk_would_make() {
+    let (shop, reads) = (Shop::new(5), Arc::new(AtomicUsize::new(0)));
+    let (order, counted) = (shop.plant(Loss::OfAll), Arc::clone(&reads));
+    let aws = FakeAws::start(2, move |call, answer| {
+        shop.answer(call, answer);
+        answer.is_throttled = call.is("GetItem", "outbox") && counted.fetch_add(1, Ordering::Relaxed) < 6;
+    });
+    let (status, report) = aws.await.json(&["replay", "--yes", "--event", &order.event, "--aggregate", &order.entity]);
+    assert_eq!((status, &report["published"]), (0, &json!(1)), "{report}");
+    assert!(reads.load(Ordering::Relaxed) > 6);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_page_that_fails_slowly_is_read_again() {
     let (shop, scans) = (Shop::new(3), AtomicUsize::new(0));
     let order = shop.order(1);

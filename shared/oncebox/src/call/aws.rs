@@ -8,6 +8,7 @@ use aws_sdk_dynamodb::config::retry::RetryConfig;
 use aws_sdk_dynamodb::config::timeout::TimeoutConfig;
 use aws_sdk_dynamodb::error::{BuildError, ProvideErrorMetadata, SdkError};
 use aws_types::SdkConfig;
+use aws_types::origin::Origin;
 use hyper_util::client::legacy::Error as HttpError;
 use serde::Serialize;
 
@@ -44,6 +45,8 @@ impl ClientCall {
         // A shorter timeout than that of the call would make its outcome unknown without need.
         let timeouts = TimeoutConfig::disabled().into_builder().connect_timeout(CONNECT_TIMEOUT).build();
         let mut builder = config.to_builder().retry_config(RetryConfig::disabled()).timeout_config(timeouts);
+        // A client can replace retries of unknown origin with the default of its service, as that of DynamoDB does.
+        builder.insert_origin("retry_config", Origin::shared_config());
         // Without a shared HTTP client, each SDK client has a new pool.
         builder.set_http_client(config.http_client().map(without_reuse));
         let config = builder.build();
