@@ -6,6 +6,9 @@ import unittest
 from build import HERE, OUT, Package, compile_file, for_each, functions, released, run, sources, today
 from releases import BEFORE_GUARDS, NEWEST, OLDEST, WITH_PROGRAMS
 
+# Up to 0.1.9, this test builds a header from a string that is not ASCII. http 1.6 refuses that before the function runs.
+NEEDS_OLD_HTTP = "trace::tests::a_correlation_id_is_used_if_it_is_harmless"
+
 
 def built(commit):
     return OUT / "programs" / commit
@@ -39,7 +42,7 @@ class Programs(unittest.TestCase):
             commit, function = job
             function.check(built(commit), crates(commit))
             if function.root.exists() and commit in (OLDEST, NEWEST):
-                self.passes(commit, function, function.root, crates(commit))
+                self.passes(commit, function, function.root, crates(commit), f"--skip={NEEDS_OLD_HTTP}")
 
         for_each([(commit, each) for commit in distinct("functions") for each in functions(commit, "fault-injection")], check)
 

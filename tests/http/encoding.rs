@@ -80,6 +80,22 @@ fn any_text_arrives_as_one_segment_or_is_refused_before_it_is_stored() {
 }
 
 #[test]
+fn a_header_can_have_any_text_without_control_characters() {
+    for (text, is_sent) in [("Paket für Zoë", true), ("荷物 📦", true), ("ü\r\nx: 1", false), ("\0", false)] {
+        let (scenario, provider) = given(|text| call(Request::post("/push").header("title", text)));
+        provider.on_send(Response::new(503, ""));
+        let scenario = scenario.when(event(text));
+        if is_sent {
+            scenario.then_transient("503").retried().then_applied();
+        } else {
+            scenario.then_quarantined(Reason::Permanent, "header title is invalid");
+        }
+        let sent = Vec::from_iter(provider.requests().iter().map(|request| request.headers()["title"].clone()));
+        assert_eq!(sent, vec![text; if is_sent { 2 } else { 0 }]);
+    }
+}
+
+#[test]
 fn any_text_arrives_unchanged_in_a_query_and_in_a_form() {
     for text in texts() {
         let (scenario, provider) =

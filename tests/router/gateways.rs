@@ -131,6 +131,25 @@ fn a_route_gets_every_value_of_a_repeated_header() {
 }
 
 #[test]
+fn cookies_and_headers_need_not_be_ascii() {
+    let echo = async |headers: HeaderMap| {
+        Json(["cookie", "title"].map(|name| Some(String::from_utf8_lossy(headers.get(name)?.as_bytes()).into_owned())))
+    };
+    let request = || HttpRequest::get("/").header("title", "Zoë");
+    let format_1 = json!(request().header("cookie", "session=abc; city=Köln").rest_api());
+    let format_2 = [request(), request().function_url()].map(|request| {
+        let mut event = json!(request);
+        event["cookies"] = json!(["session=abc", "city=Köln"]);
+        event
+    });
+    for event in format_2.into_iter().chain([format_1]) {
+        with_routes(Router::new().fallback(echo)).when_invoked(event).then_returned(|response| {
+            assert_eq!(response.as_ref().unwrap()["body"], r#"["session=abc; city=Köln","Zoë"]"#);
+        });
+    }
+}
+
+#[test]
 fn claims_need_not_be_strings() {
     let mut event = json!(HttpRequest::get("/users/ann").user("ann"));
     event["requestContext"]["authorizer"]["jwt"]["claims"]["exp"] = 1_900_000_000.into();

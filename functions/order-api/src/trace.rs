@@ -82,7 +82,7 @@ mod tests {
     fn origin(headers: &[(&str, &str)], xray: Option<&str>) -> Origin {
         let mut request = HttpRequest::builder();
         for (name, value) in headers {
-            request = request.header(*name, *value);
+            request = request.header(*name, value.as_bytes());
         }
         let mut context = Context::default();
         context.xray_trace_id = xray.map(str::to_owned);

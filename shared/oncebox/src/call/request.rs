@@ -247,8 +247,9 @@ impl Request {
                 return Err(format!("the request cannot have the header {name:?}, because requests are stored"));
             }
             let name = HeaderName::try_from(name).map_err(|_| "the name of a request header is invalid")?;
-            let value =
-                HeaderValue::try_from(value).map_err(|_| format!("the value of request header {name} is invalid"))?;
+            // The conversions from a string accept only ASCII.
+            let value = HeaderValue::from_bytes(value.as_bytes())
+                .map_err(|_| format!("the value of request header {name} is invalid"))?;
             request.headers_mut().append(name, value);
         }
         *request.body_mut() = Some(self.body.clone().into());

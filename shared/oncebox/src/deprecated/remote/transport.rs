@@ -56,7 +56,8 @@ pub struct Outgoing(#[debug(skip)] pub(super) reqwest::Request);
 
 impl Outgoing {
     pub fn header(&mut self, name: &str, value: impl Into<String>) -> Result<(), HandlerError> {
-        let (Ok(name), Ok(mut value)) = (HeaderName::try_from(name), HeaderValue::try_from(value.into())) else {
+        let value = HeaderValue::from_bytes(value.into().as_bytes());
+        let (Ok(name), Ok(mut value)) = (HeaderName::try_from(name), value) else {
             return Err(HandlerError::permanent("a header of the credentials has characters that HTTP does not allow"));
         };
         value.set_sensitive(true);

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::to_bytes;
-use axum::http::header::SET_COOKIE;
+use axum::http::HeaderValue;
+use axum::http::header::{COOKIE, SET_COOKIE};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -189,9 +190,18 @@ fn request(
     let request = lambda_http::request::from_str(&event.to_string());
     let mut request = request.map_err(|_| "the Lambda event is not a valid request of payload format 1.0 or 2.0")?;
     origin.put_back(&mut request, &target.path)?;
+    if let Some(cookies) = cookie_header(&event) {
+        request.headers_mut().insert(COOKIE, cookies);
+    }
     request.extensions_mut().insert(target);
     request.extensions_mut().insert(sender);
     Ok(request)
+}
+
+/// Joins the cookies of format 2.0. `lambda_http` drops all of them if one is not ASCII.
+fn cookie_header(event: &Value) -> Option<HeaderValue> {
+    let cookies: Vec<&str> = event.get("cookies")?.as_array()?.iter().filter_map(Value::as_str).collect();
+    HeaderValue::from_bytes(cookies.join("; ").as_bytes()).ok()
 }
 
 /// Format 1.0 has the last value of a repeated header a second time, and `lambda_http` would replace all values with it.

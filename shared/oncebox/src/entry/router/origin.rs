@@ -46,7 +46,7 @@ impl RequestOrigin {
         for (name, value) in self.headers {
             request.headers_mut().remove(&name);
             if let Some(value) = value {
-                request.headers_mut().insert(name, HeaderValue::try_from(value)?);
+                request.headers_mut().insert(name, HeaderValue::from_bytes(value.as_bytes())?);
             }
         }
         let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
