@@ -16,6 +16,7 @@ ALL = (
     "2db6d4cb",
     "2a2cfa33",
     "6acf5c89",
+    "acd8a9ff",
 )
 
 # The first release has another layout, and test_first.py is its own check.
