@@ -49,8 +49,8 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup update stable && cargo update
-      - run: cargo test --workspace --features fault-injection --test consumer --test relay --test http --test router
       - run: make demo
+      - run: make test
 
   macos:
     runs-on: macos-15
