@@ -4,6 +4,7 @@ mod application;
 mod callers;
 mod careless;
 mod concurrency;
+mod filters;
 mod gateways;
 mod limits;
 mod lists;

@@ -9,6 +9,7 @@ use oncebox::effect::{Effects, Reads};
 use oncebox::event::Message;
 use oncebox::time::Deadline;
 use oncebox_testing::{MemoryStore, SqsBatch};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -46,6 +47,8 @@ enum Handler {
     Mark,
     /// The first event reads the cart twice, and puts an item with the second count. The others change the count and reset it.
     ReadTwice,
+    /// Does what `Add` does if the count is 0, which only the filter of a list sees.
+    AddIfListed,
     /// Gets each event as a request, and does what `Put` does.
     Api(Api),
 }
@@ -81,6 +84,7 @@ impl Scenario {
         // No guard covers a new attribute, so the other process has only a copy.
         let deliveries = deliveries.chain([([&[0, 1][..], &[0]], Handler::Mark)]);
         let deliveries = deliveries.chain([([&[0][..], &[1, 2]], Handler::ReadTwice)]);
+        let deliveries = deliveries.chain([([&[0, 1][..], &[2]], Handler::AddIfListed)]);
         // Two keys, two copies of one request, and a copy that can come after a later request.
         let requests: [[&[usize]; 2]; 3] = [[&[0], &[1]], [&[0], &[0]], [&[0, 1], &[0]]];
         let requests = requests.into_iter().flat_map(|batches| Api::ALL.map(|api| (batches, Handler::Api(api))));
@@ -97,10 +101,10 @@ impl Scenario {
         }
     }
 
-    /// Creates the tables. A cart that is missing would be guarded as a whole, so two handlers begin with one.
+    /// Creates the tables. A cart that is missing would be guarded as a whole, so some handlers begin with one.
     pub(super) fn store(self) -> MemoryStore {
         let store = MemoryStore::new().table(EFFECTS, ["id"]);
-        if matches!(self.handler, Handler::Mark | Handler::ReadTwice) {
+        if matches!(self.handler, Handler::Mark | Handler::ReadTwice | Handler::AddIfListed) {
             store.put_value(EFFECTS, Cart::new(CART, 0));
         }
         store
@@ -179,6 +183,10 @@ impl Scenario {
             Handler::ReadTwice => {
                 Effects::new().apply(carts.item(CART).set("count", usize::from(event.id() == EVENTS[1])))
             }
+            Handler::AddIfListed => {
+                let unused = reads.all::<IgnoredAny>(carts.list(CART).filter(|cart: Cart| cart.count == 0)).await?;
+                if unused.is_empty() { Effects::new() } else { add_and_note(Cart::new(CART, 0)) }
+            }
             Handler::Mark => {
                 let mut cart: Value = reads.get_item(&carts, CART).await?.unwrap();
                 cart[event.id()] = true.into();
@@ -198,6 +206,9 @@ impl Scenario {
                 let only_adds = |id: &str| matches!(self.handler, Handler::SlowAdd) && id == EVENTS[1];
                 let counts = names.chain([CART]).zip(0..).filter(|(id, _)| !only_adds(id));
                 counts.map(|(id, count)| Cart::new(id, count)).collect()
+            }
+            Handler::AddIfListed => {
+                names.take(1).chain([CART]).zip(0..).map(|(id, count)| Cart::new(id, count)).collect()
             }
             Handler::Mark => vec![Cart::new(CART, 0)],
             Handler::ReadTwice => {
@@ -230,6 +241,7 @@ impl Display for Scenario {
             Handler::SlowAdd => "read, wait and add, beside an addition",
             Handler::Mark => "read a map and put a new attribute",
             Handler::ReadTwice => "read twice, beside a value that returns",
+            Handler::AddIfListed => "list with a filter, and add",
             Handler::Api(api) => return write!(f, "overlapping requests for {first} and for {second}, {api}"),
         };
         write!(f, "overlapping deliveries of {first} and of {second}, {handler}")

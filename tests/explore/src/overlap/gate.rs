@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use aws_sdk_dynamodb::operation::query::QueryInput;
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
 use futures::future::BoxFuture;
 use oncebox::dynamodb::{CancelCode, CancelReason, Item, Page, Query, Store, StoreError, WriteError};
@@ -143,6 +144,13 @@ impl Store for Gate {
         Box::pin(async move {
             self.wait(false, format!("reads {table}")).await;
             self.store.get(table, key).await
+        })
+    }
+
+    fn list(&self, request: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
+        Box::pin(async move {
+            self.wait(false, format!("lists {}", request.table_name().unwrap())).await;
+            self.store.list(request).await
         })
     }
 

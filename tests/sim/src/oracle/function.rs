@@ -25,7 +25,9 @@ use serde_json::json;
 use super::SUBSCRIBER;
 use super::case::{Case, EVENT_TYPE, SOURCE};
 use super::handler::{self, Action, Change, DELAY, Effect, Method, Note, Tables, Task};
-use super::row::{ACCOUNTS, Decimal, INDEX, Key, LINES, TAGS, TOTALS, convert, from_item, to_attribute, to_item};
+use super::row::{
+    ACCOUNTS, Decimal, INDEX, Key, LINES, Status, TAGS, TOTALS, convert, from_item, to_attribute, to_item,
+};
 use crate::functions::{MAX_CLOCK_ERROR, MAX_RECEIVES, timeout};
 use crate::latency::{self, about};
 use crate::network::Network;
@@ -157,7 +159,9 @@ impl Tables for (&App, &Reads) {
         }
         let (list, query) = (table.list(key.partition()), reads.query(LINES, "pk", key.partition()));
         let mut lines: Vec<T> = match method {
-            Method::GetItem | Method::OwnReads => reads.all(list).await?,
+            // The filter sees other attributes than most handlers, which must change no result and no report.
+            Method::GetItem => reads.all(list.filter(|_: Status| true)).await?,
+            Method::OwnReads => reads.all(list).await?,
             Method::GetAs => query.begins_with("sk", "line-").all_as().await?,
             Method::Get => query.all().await?.into_iter().map(plain).collect(),
             Method::Index => reads.all(list.index(INDEX.0, INDEX.1)).await?,

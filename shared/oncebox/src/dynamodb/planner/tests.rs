@@ -55,7 +55,14 @@ impl Counters {
         let item_id = ItemId::new("counters", &key);
         let item = copies.map_or(Arc::new(counter(self.stored)), |copies| copies[&item_id].clone().unwrap());
         let write = self.table.put(counter(item.number::<u32>("n").unwrap() + 1));
-        let sighting = Sighting { table: "counters".into(), key, id: Some(item_id), item: Some(item), view: View::All };
+        let sighting = Sighting {
+            table: "counters".into(),
+            key,
+            id: Some(item_id),
+            item: Some(item),
+            view: View::All,
+            is_filter: false,
+        };
         self.submit(id, write, Seen { sightings: vec![sighting], queried: Vec::new() }, Duration::from_secs(60));
     }
 

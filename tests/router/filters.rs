@@ -1,0 +1,145 @@
+//! Lists that skip items.
+
+use std::cell::Cell;
+use std::panic::{RefUnwindSafe, UnwindSafe};
+
+use oncebox::dynamodb::{List, Write};
+use oncebox::prelude::*;
+use oncebox_testing::{Given, item, number, text};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+#[derive(Deserialize)]
+struct Kind {
+    kind: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Line {
+    order: String,
+    position: u32,
+    quantity: u32,
+}
+
+fn app() -> Table {
+    Table::new("app", ["order", "position"])
+}
+
+fn lines(list: List) -> List {
+    list.filter(|row: Kind| row.kind == "line")
+}
+
+fn line(position: u32) -> Value {
+    json!({ "order": "ann@example.test", "position": position, "kind": "line", "quantity": 1, "shop": "s" })
+}
+
+/// It does not fit a `Line`.
+fn note(position: u32) -> Value {
+    json!({ "order": "ann@example.test", "position": position, "kind": "note", "quantity": "a few" })
+}
+
+fn with(mut row: Value, name: &str, value: &str) -> Value {
+    row[name] = value.into();
+    row
+}
+
+fn given(rows: impl IntoIterator<Item = Value>) -> Given {
+    let given = Given::new().table("app", ["order", "position"]).index("app", "by_shop", ["shop"]);
+    rows.into_iter().fold(given, |given, row| given.put("app", row))
+}
+
+/// Runs a test, and returns the number of its requests.
+fn reading(given: Given, test: impl AsyncFnOnce(&Reads)) -> usize {
+    given.producer(|kit| Reads::new(kit.database())).when_called(test).kit().store().calls().len()
+}
+
+#[test]
+fn one_match_in_ten_thousand_rows_is_found_page_by_page() {
+    let rows = (0..10_000).map(|position| if position == 7_654 { line(position) } else { note(position) });
+    let requests = reading(given(rows), async |reads| {
+        for list in [app().scan(), app().list("ann@example.test").descending()] {
+            let (mut found, mut after) = (Vec::new(), Some(String::new()));
+            while after.is_some() {
+                let page = reads.page::<Line>(lines(list.clone()).limit(1000).after(after)).await.unwrap();
+                found.extend(page.items.iter().map(|line| line.position));
+                after = page.next;
+            }
+            assert_eq!(found, [7_654]);
+        }
+    });
+    assert_eq!(requests, 2 * 10);
+}
+
+#[test]
+fn a_filter_changes_no_token() {
+    reading(given([line(1), note(2), line(3)]), async |reads| {
+        let plain = reads.page::<Value>(app().scan().limit(2)).await.unwrap();
+        let filtered = reads.page::<Line>(lines(app().scan()).limit(2)).await.unwrap();
+        assert!(plain.next.is_some());
+        assert_eq!((filtered.items.len(), filtered.next), (1, plain.next));
+    });
+}
+
+#[test]
+fn a_second_filter_gets_only_what_the_first_has_kept() {
+    reading(given([line(1), note(2), line(3)]), async |reads| {
+        let list = lines(app().scan()).filter(|line: Line| line.position > 1);
+        assert_eq!(reads.all::<Value>(list).await.unwrap(), [line(3)]);
+    });
+}
+
+#[test]
+fn a_row_that_does_not_fit_names_its_field_but_no_key() {
+    let without_kind = json!({ "order": "ann@example.test", "position": 2 });
+    for (row, field) in [(without_kind, "kind"), (with(note(2), "kind", "line"), "quantity")] {
+        reading(given([line(1), row]), async |reads| {
+            let error = reads.all::<Line>(lines(app().scan())).await.unwrap_err().to_string();
+            assert!(error.contains(field) && !error.contains("ann@") && !error.contains("a few"), "{error}");
+        });
+    }
+}
+
+#[test]
+fn a_change_of_a_tested_attribute_runs_the_handler_again_except_in_an_index() {
+    for (list, changed, expected_runs, quantity) in [
+        (app().scan(), "kind", 2, 1),
+        (app().list("ann@example.test"), "kind", 2, 1),
+        (app().scan(), "colour", 1, 2),
+        (app().list("s").index("by_shop", ["shop"]), "kind", 1, 2),
+    ] {
+        let runs = Cell::new(0);
+        let add_one = async |reads: Reads| {
+            runs.set(runs.get() + 1);
+            let add = |line: Line| app().item((line.order, line.position)).add("quantity", 1);
+            let writes = reads.all(lines(list.clone())).await?.into_iter().map(add);
+            Ok::<_, Error>((writes.fold(Transaction::new(), Transaction::apply), ()))
+        };
+        (given([line(1), note(2), line(3)]).strict().producer(|kit| kit.outbox()))
+            .before_commit(move |memory| memory.put_value("app", with(line(1), changed, "other")))
+            .when_called(async |outbox| outbox.run(add_one).await.unwrap())
+            .then_has("app", ("ann@example.test", 1), json!({ "quantity": quantity }))
+            .then_has("app", ("ann@example.test", 3), json!({ "quantity": 2 }));
+        assert_eq!(runs.get(), expected_runs, "{changed}");
+    }
+}
+
+fn mistakes_of<T: DeserializeOwned>(list: List, quantity: &str, write: fn(T) -> Write) -> Vec<&'static str> {
+    let row = [("order", text("o")), ("position", number(1)), ("kind", text("line")), ("quantity", number(quantity))];
+    let decide = async |reads: Reads| {
+        Ok::<_, Error>((Transaction::new().apply(write(reads.all(list.clone()).await?.remove(0))), ()))
+    };
+    let api = given([]).item("app", item(row)).producer(|kit| kit.outbox());
+    api.when_called(async |outbox| outbox.run(decide).await.unwrap()).kit().mistakes()
+}
+
+#[test]
+fn a_filter_hides_no_mistake_of_a_put() {
+    for list in [lines(app().scan()), app().scan().filter(|row: Value| row["kind"] == "line")] {
+        assert_eq!(mistakes_of(list.clone(), "1", |line: Line| app().put(line)), ["put-erases-attribute"]);
+        assert_eq!(mistakes_of(list, "0.12345678912345678912345", |row: Value| app().put(row)), ["put-changes-type"]);
+    }
+}
+
+/// Released programs can rely on these traits, which `make compat` does not compare.
+const _: fn(List) -> Box<dyn Send + Sync + Unpin + UnwindSafe + RefUnwindSafe> = |list| Box::new(list);
