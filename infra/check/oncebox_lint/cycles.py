@@ -1,6 +1,6 @@
 """The rule for resources that wait for each other.
 
-cfn-lint's own rule, E3004, skips every resource of SAM, because SAM moves parts such as `Policies` into further resources. This rule
+cfn-lint's own rule, E3004, misses cycles in a SAM template, because SAM moves parts such as `Policies` into further resources. This rule
 lets SAM do that first, and then searches cfn-lint's graph.
 """
 

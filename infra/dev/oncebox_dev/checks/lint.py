@@ -90,7 +90,11 @@ def _lint(file: Path) -> tuple[list[str], list[str]]:
     find_rules()
     fatal: list[str] = []
     others: list[str] = []
-    for match in sorted(lint_file(file, {"append_rules": ["oncebox_lint"]}), key=lambda each: each.linenumber):
+    matches = lint_file(file, {"append_rules": ["oncebox_lint"]})
+    if any(each.rule.id == "E9138" for each in matches):
+        # cfn-lint can report the same cycle once for each member, and without the remedy.
+        matches = [each for each in matches if each.rule.id != "E3004"]
+    for match in sorted(matches, key=lambda each: each.linenumber):
         (fatal if match.rule.id in FATAL else others).append(_finding(file, match.linenumber, f"{match.rule.id} {match.message}"))
     return fatal, others
 
