@@ -20,4 +20,5 @@ class Pins(unittest.TestCase):
 
     def test_the_package_and_the_clone_have_the_same_pins_for_each_python(self):
         pins = "".join((HERE.parent / "local/requirements" / name).read_text() for name in ("emulator.txt", "runner.txt"))
+        pins = pins.replace("python_full_version", "python_version")  # uv writes the longer marker
         self.assertEqual(set(DEPENDENCIES) - set(re.findall(r"(?m)^(\w.*) \\$", pins)), set())
