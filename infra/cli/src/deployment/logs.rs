@@ -1,6 +1,6 @@
 //! Failed attempts and reports, which only the functions' logs have.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use aws_sdk_cloudwatchlogs::error::SdkError;
@@ -23,6 +23,11 @@ const SEARCHED_MILLIS: i64 = 3 * 86_400_000;
 const MAX_PAGES: usize = 500;
 /// Failures that one search returns.
 const MAX_FOUND: usize = 1000;
+/// Released consumers mark these two lines only by their text. `tests/operator/several_events.rs` reads the library's.
+const NOT_QUARANTINED: &str = "the message was not quarantined, so it is retried";
+const SEVERAL_QUARANTINED: &str = "the message is quarantined";
+/// Both lines have this word, and every failure has a field of this name.
+const IN_EVERY_OUTCOME: &str = "quarantined";
 /// Held by the only request that is sent at a time, because CloudWatch Logs accepts few searches per second.
 static TURN: Mutex<()> = Mutex::const_new(());
 
@@ -37,7 +42,8 @@ pub(crate) struct FailedAttempt {
     /// How often the message was received, or 0 for the relay.
     pub(crate) receive_count: u32,
     pub(crate) fate: Fate,
-    consumer: Option<String>,
+    /// Why the consumer could not move the message to quarantine.
+    pub(crate) quarantine_error: Option<String>,
 }
 
 /// What the log says about the event after a failure.
@@ -52,6 +58,7 @@ pub(crate) enum Fate {
 /// A line that the library has written.
 #[derive(Deserialize)]
 struct Line {
+    message: Option<String>,
     error: Option<String>,
     event_id: Option<String>,
     verdict: Option<String>,
@@ -65,6 +72,8 @@ struct Line {
 
 #[derive(Deserialize, Default)]
 struct Span {
+    /// Only a message that is no event has it.
+    message_id: Option<String>,
     consumer: Option<String>,
     event_id: Option<String>,
     event_type: Option<String>,
@@ -104,13 +113,18 @@ pub(crate) async fn last_failures(
     function: &Function,
     millis: i64,
 ) -> (Vec<FailedAttempt>, Result<(), Failure>) {
-    let mut search = Search::new(aws, function, "record failed");
+    let mut search = Search::new(aws, function, IN_EVERY_OUTCOME);
     let (now, mut retried) = (aws.database.now().as_millisecond(), BTreeSet::<String>::new());
     let was_retried = |attempt: &FailedAttempt| {
         retried.extend((attempt.fate == Fate::Retried).then(|| attempt.event_id.clone()));
         retried.contains(&attempt.event_id)
     };
     let result = search.read(now - millis..=now, was_retried).await;
+    if let Some(attempt) = search.parser.of_several.take() {
+        retried.insert(attempt.event_id.clone());
+        search.found.retain(|one| one.event_id != attempt.event_id || one.fate != Fate::Rejected);
+        search.found.insert(attempt);
+    }
     let last = search.found.into_iter().rev().filter(|one| retried.remove(&one.event_id) && one.fate == Fate::Retried);
     (last.collect(), result)
 }
@@ -150,8 +164,7 @@ async fn next_page(
 struct Search<'a> {
     aws: &'a Aws,
     group: &'a str,
-    /// Several consumers can share a log group.
-    consumer: Option<&'a str>,
+    parser: Parser<'a>,
     pattern: String,
     pages: usize,
     found: BTreeSet<FailedAttempt>,
@@ -162,7 +175,7 @@ impl<'a> Search<'a> {
         Self {
             aws,
             group: &function.log_group,
-            consumer: function.setting(Setting::ConsumerName),
+            parser: Parser { consumer: function.setting(Setting::ConsumerName), ..Parser::default() },
             pattern: pattern(text),
             pages: 0,
             found: BTreeSet::new(),
@@ -182,9 +195,8 @@ impl<'a> Search<'a> {
             let Some(page) = next_page(pages.next(), group).await? else { return Ok(()) };
             self.pages += 1;
             for (at, line) in page.events().iter().filter_map(|event| event.timestamp().zip(event.message())) {
-                if let Some(attempt) = read(at, line) {
-                    let is_own = self.consumer.zip(attempt.consumer.as_deref()).is_none_or(|(own, named)| own == named);
-                    if is_own && is_searched(&attempt) {
+                if let Some(attempt) = self.parser.read(at, line) {
+                    if is_searched(&attempt) {
                         self.found.insert(attempt);
                     }
                 } else if line.contains("record failed") && !line.contains(r#""spans""#) {
@@ -204,29 +216,72 @@ fn pattern(text: &str) -> String {
     format!("\"{:.200}\"", longest.unwrap_or("error"))
 }
 
-fn read(at: i64, line: &str) -> Option<FailedAttempt> {
-    let mut line: Line = serde_json::from_str(line.trim()).ok()?;
-    let span = line.spans.pop().unwrap_or_default();
-    if let Some(fields) = line.fields.take() {
-        line = *fields;
+/// Reads lines in their order, because only a second line says that a rejected message has not reached quarantine.
+#[derive(Default)]
+struct Parser<'a> {
+    /// Several consumers can share a log group.
+    consumer: Option<&'a str>,
+    /// The errors of the quarantine table, by the id of the event or message. Each precedes the line of its failure.
+    quarantine_errors: BTreeMap<String, String>,
+    /// The newest rejection that cannot have moved to quarantine since.
+    rejected: Option<FailedAttempt>,
+    /// Stands for a message with several events that was not quarantined. That line follows theirs, and names none of them.
+    of_several: Option<FailedAttempt>,
+}
+
+impl Parser<'_> {
+    fn read(&mut self, at: i64, line: &str) -> Option<FailedAttempt> {
+        let mut line: Line = serde_json::from_str(line.trim()).ok()?;
+        let span = line.spans.pop().unwrap_or_default();
+        if let Some(fields) = line.fields.take() {
+            line = *fields;
+        }
+        if self.consumer.zip(span.consumer.as_deref()).is_some_and(|(own, named)| own != named) {
+            return None;
+        }
+
+        let id = line.event_id.as_ref().or(span.event_id.as_ref()).or(span.message_id.as_ref()).cloned();
+        match (line.message.as_deref(), id) {
+            (Some(NOT_QUARANTINED), Some(id)) => self.quarantine_errors.extend([(id, line.error?)]),
+            (Some(NOT_QUARANTINED), None) => {
+                let rejected = self.rejected.take()?;
+                self.of_several = Some(FailedAttempt { fate: Fate::Retried, quarantine_error: line.error, ..rejected });
+            }
+            (Some(SEVERAL_QUARANTINED), _) => (self.rejected, self.of_several) = (None, None),
+            (_, id) => return self.attempt(at, id?, line, span),
+        }
+        None
     }
-    // The verdicts that end an event have the names of their reasons.
-    let is_rejected = Reason::ALL.iter().any(|reason| line.verdict.as_deref() == Some(reason.as_str()));
-    let fate = match (line.quarantined, is_rejected) {
-        (true, _) => Fate::Quarantined,
-        (false, true) => Fate::Rejected,
-        (false, false) => Fate::Retried,
-    };
-    Some(FailedAttempt {
-        at,
-        event_id: line.event_id.or(span.event_id)?,
-        event_type: span.event_type.unwrap_or_default(),
-        aggregate_id: span.aggregate_id.unwrap_or_default(),
-        error: line.error?,
-        receive_count: span.receive_count.unwrap_or_default(),
-        fate,
-        consumer: span.consumer,
-    })
+
+    fn attempt(&mut self, at: i64, id: String, line: Line, span: Span) -> Option<FailedAttempt> {
+        let quarantine_error = self.quarantine_errors.get(&id).cloned();
+        // A message that is no event counts only if it could not be quarantined.
+        let counts = line.event_id.is_some() || span.event_id.is_some() || quarantine_error.is_some();
+        // The verdicts that end an event have the names of their reasons.
+        let is_rejected = Reason::ALL.iter().any(|reason| line.verdict.as_deref() == Some(reason.as_str()));
+        let fate = match (line.quarantined, is_rejected && quarantine_error.is_none()) {
+            (true, _) => Fate::Quarantined,
+            (false, true) => Fate::Rejected,
+            (false, false) => Fate::Retried,
+        };
+        let attempt = FailedAttempt {
+            at,
+            event_id: id,
+            event_type: span.event_type.unwrap_or_default(),
+            aggregate_id: span.aggregate_id.unwrap_or_default(),
+            error: line.error?,
+            receive_count: span.receive_count.unwrap_or_default(),
+            fate,
+            quarantine_error,
+        };
+
+        match fate {
+            Fate::Rejected => self.rejected = Some(attempt.clone()),
+            Fate::Quarantined => drop(self.quarantine_errors.remove(&attempt.event_id)),
+            Fate::Retried => {}
+        }
+        counts.then_some(attempt)
+    }
 }
 
 #[cfg(test)]
@@ -244,6 +299,7 @@ mod tests {
     fn a_line_with_an_event_and_an_error_is_a_failed_attempt() {
         let line = r#"{"level":"WARN","message":"record failed","verdict":"transient","quarantined":false,"error":"down",
             "spans":[{"name":"batch"},{"event_id":"e-1","event_type":"OrderPlaced","aggregate_id":"o-1","receive_count":4,"name":"record"}]}"#;
+        let read = |at, line| Parser { consumer: Some("mail"), ..Parser::default() }.read(at, line);
         let found = read(5, line).unwrap();
         assert_eq!(
             (found.at, &*found.error, &*found.event_type, found.receive_count, found.fate),
@@ -253,6 +309,7 @@ mod tests {
         assert_eq!(read(5, r#"{"message":"e-1","spans":[{"event_id":"e-1"}]}"#), None);
         assert_eq!(read(5, "START e-1"), None);
         let nested = read(5, r#"{"fields":{"error":"down"},"spans":[{"event_id":"e-1","consumer":"mail"}]}"#).unwrap();
-        assert_eq!((&*nested.error, nested.consumer.as_deref()), ("down", Some("mail")));
+        assert_eq!(nested.error, "down");
+        assert_eq!(read(5, r#"{"error":"down","spans":[{"event_id":"e-1","consumer":"billing"}]}"#), None);
     }
 }

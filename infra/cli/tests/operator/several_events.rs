@@ -16,6 +16,7 @@ use crate::support::account::{Account, Served, now, queue};
 use crate::support::site::Site;
 
 const SALES: &str = "s1 s2 s3 s4";
+const GARBAGE: &str = "no event";
 const REJECTED: [&str; 2] = ["s2", "s4"];
 
 async fn book(sale: Message<Value>) -> Result<Effects, HandlerError> {
@@ -28,20 +29,31 @@ fn sale(id: &str) -> Envelope {
     Envelope::parse(&event.to_string()).unwrap()
 }
 
+/// Delivers one message with these ids, and returns the log. The table `quarantine` exists.
+async fn deliver(memory: &MemoryStore, ids: &str, quarantine: &str, receive_count: u32) -> Vec<Value> {
+    let database = Database::new(memory.clone());
+    let deadline = Deadline::after(database.now(), Duration::from_secs(300));
+    let mut consumer = Consumer::new("billing", database).inbox("inbox").quarantine(quarantine);
+    if ids != GARBAGE {
+        consumer = consumer.decode(decode::with(|message| Ok(Vec::from_iter(message.body().split(' ').map(sale)))));
+    }
+    let (log, _guard) = Capture::start("info");
+    let batch = SqsBatch::standard("shop-billing").record("m-1", ids).receive_count(receive_count).to_json();
+    consumer.on_type("Sold", book).build().unwrap().process(&batch, deadline).await.unwrap();
+    log.text().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+fn busy_consumer(log: Vec<Value>) -> Account {
+    let mut account = Account::default();
+    account.add_consumer("shop", "billing");
+    (account.log, account.in_flight) = (log, 1);
+    account
+}
+
 /// Delivers one message with these ids to a busy consumer.
 async fn delivered(ids: &str) -> Served {
     let memory = MemoryStore::new();
-    let database = Database::new(memory.clone());
-    let deadline = Deadline::after(database.now(), Duration::from_secs(300));
-    let consumer = Consumer::new("billing", database).inbox("inbox").quarantine("quarantine");
-    let consumer = consumer.decode(decode::with(|message| Ok(Vec::from_iter(message.body().split(' ').map(sale)))));
-    let (log, _guard) = Capture::start("info");
-    let batch = SqsBatch::standard("shop-billing").record("m-1", ids).to_json();
-    consumer.on_type("Sold", book).build().unwrap().process(&batch, deadline).await.unwrap();
-
-    let mut account = Account::default();
-    account.add_consumer("shop", "billing");
-    (account.log, account.in_flight) = (log.with_message("record failed"), 1);
+    let mut account = busy_consumer(deliver(&memory, ids, "quarantine", 1).await);
     for mut row in memory.items("quarantine") {
         // The fake serves only strings and numbers.
         row.retain(|_, value| value.is_s() || value.is_n());
@@ -73,6 +85,30 @@ async fn a_rejected_event_is_not_called_retried_and_its_trace_leads_to_the_messa
         assert!(status == 1 && !told.contains("retrie"), "{command}: {told}");
         let list = told.lines().find_map(|line| line.trim().strip_prefix("oncebox ")).unwrap();
         assert_eq!(aws.ask(list).1["messages"][0]["id"], "/tills#s2", "{told}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_cannot_be_quarantined_is_called_retried_until_it_is_quarantined() {
+    for (ids, named) in [("s2", "s2"), (SALES, "s4"), (GARBAGE, "m-1")] {
+        let memory = MemoryStore::new();
+        let log = deliver(&memory, ids, "no-such-table", 1).await;
+        let error = log.iter().rfind(|line| line["message"] == "record failed").unwrap()["error"].clone();
+        let aws = busy_consumer(log).serve().await;
+
+        let retrying = &aws.ask("status").1["consumers"][0]["retrying"];
+        assert_eq!((&retrying["event_id"], &retrying["error"]), (&json!(named), &error));
+        let (_, told) = aws.tell("status");
+        assert!(told.contains("billing could not write its quarantine table") && !told.contains("Nothing"), "{told}");
+        assert!(told.contains("no-such-table"), "{told}");
+        let (_, story) = aws.tell(told.lines().find_map(|line| line.trim().strip_prefix("oncebox ")).unwrap());
+        let finding = if ids == SALES { "not known what became" } else { "so far; it was not quarantined" };
+        assert!(story.contains(finding), "{story}");
+
+        let repaired = deliver(&memory, ids, "quarantine", 2).await;
+        aws.account().log.extend(repaired);
+        let (_, told) = aws.tell("status");
+        assert!(!told.contains("retrie") && !told.contains("could not write"), "{told}");
     }
 }
 

@@ -157,6 +157,12 @@ fn of_consumer(consumer: &Consumer, scope: &Options) -> Vec<Concern> {
         let trace = Suggest::Trace.of(&last.event_id, scope).which(&format!("shows what {name} retries"));
         let retries = Concern::warning(name, RETRYING, format!("{name} retries messages"), trace);
         concerns.push(Concern { event_id: Some(last.event_id.clone()), ..retries.caused_by(Some(&last.error)) });
+        if let Some(error) = &last.quarantine_error {
+            // The whole error, because its beginning names neither table nor cause.
+            let text = format!("{name} could not write its quarantine table; {error}");
+            let next = format!("check QUARANTINE_TABLE of {name}, and the function's permissions on that table");
+            concerns.push(Concern::warning(name, "cannot quarantine", text, next));
+        }
     }
     concerns
 }

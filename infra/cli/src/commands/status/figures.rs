@@ -121,6 +121,9 @@ pub(crate) struct Retrying {
     pub(crate) event_id: String,
     pub(crate) receive_count: u32,
     pub(crate) error: String,
+    /// JSON has it in a concern.
+    #[serde(skip)]
+    pub(crate) quarantine_error: Option<String>,
 }
 
 impl Outbox {

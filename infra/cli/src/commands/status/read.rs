@@ -155,13 +155,10 @@ async fn consumer(
     let reader = aws.without_gaps();
     let newest = if is_empty { Ok(None) } else { newest_retry(&reader, system, function).await };
     let log_error = newest.as_ref().err().map(ToString::to_string);
-    let retrying =
-        reader.gaps.note(newest).flatten().map(|FailedAttempt { at, event_id, receive_count, error, .. }| Retrying {
-            at,
-            event_id,
-            receive_count,
-            error,
-        });
+    let retrying = reader.gaps.note(newest).flatten().map(|attempt| {
+        let FailedAttempt { at, event_id, receive_count, error, quarantine_error, .. } = attempt;
+        Retrying { at, event_id, receive_count, error, quarantine_error }
+    });
     reader.gaps.all().into_iter().for_each(|gap| aws.gaps.add_expected(gap));
     let mut actions = Vec::new();
     if let Some(table) = function.setting(Setting::QuarantineTable).filter(|_| mapping.is_disabled()) {

@@ -214,7 +214,8 @@ impl Delivery<'_> {
         if self.lead.row.is_none() && self.is_overdue(last) && !self.consumer.has_paused_queue() {
             return self.ended(attempts);
         }
-        let detail = format!("{}; it is retried, {} so far", last.error, count(attempts.len(), "attempt"));
+        let mut detail = format!("{}; it is retried, {} so far", last.error, count(attempts.len(), "attempt"));
+        detail.extend(last.quarantine_error.as_ref().map(|error| format!("; it was not quarantined: {error}")));
         let mut next = vec![text!("fix the cause; {who} retries the event by itself")];
         next.extend(self.resume());
         next.extend(self.lead.key.is_none().then(|| UNKNOWN_SOURCE.into()));

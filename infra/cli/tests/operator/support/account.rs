@@ -339,6 +339,12 @@ impl Account {
                 self.put(table.as_str()?, item_of(&input["Item"]));
                 json!({})
             }
+            "TransactWriteItems" => {
+                for delete in input["TransactItems"].as_array()?.iter().filter_map(|action| action.get("Delete")) {
+                    self.tables.get_mut(delete["TableName"].as_str()?)?.retain(|row| !has_key(row, &delete["Key"]));
+                }
+                return None;
+            }
             "DescribeTable" => json!({"Table": {"CreationDateTime": created(table.as_str()?)}}),
             "GetQueueUrl" => json!({"QueueUrl": format!("http://127.0.0.1/1/{}", input["QueueName"].as_str()?)}),
             "GetQueueAttributes" => {
@@ -371,8 +377,9 @@ impl Account {
                 json!({"Targets": [{"Id": "queue", "Arn": rule().endpoint, "InputPath": path}]})
             }
             "FilterLogEvents" => {
-                let lines =
-                    self.log.iter().map(|line| json!({"timestamp": input["endTime"], "message": line.to_string()}));
+                let searched = input["filterPattern"].as_str()?.trim_matches('"');
+                let lines = self.log.iter().map(Value::to_string).filter(|line| line.contains(searched));
+                let lines = lines.map(|line| json!({"timestamp": input["endTime"], "message": line}));
                 json!({"events": Value::from_iter(lines)})
             }
             _ => return None,
