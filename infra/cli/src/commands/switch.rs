@@ -12,7 +12,7 @@ use crate::deployment::aws::Aws;
 use crate::deployment::queue::Queue;
 use crate::deployment::system::{Setting, System};
 use crate::failure::Failure;
-use crate::shell::{Options, Suggest};
+use crate::shell::Suggest;
 use crate::text::text;
 use crate::wording;
 
@@ -62,7 +62,7 @@ pub(crate) async fn run(
     if enable && function.is_restored() {
         question = question
             + " It has RESTORE_SPAN. If events are still lost, finish "
-            + Suggest::Restore.within(&Options::NONE).in_backticks()
+            + Suggest::Restore.within(&system.scope).in_backticks()
             + " first, or new ones overtake them.";
     }
     if !arguments.writing.proceed(operator, &question)? {

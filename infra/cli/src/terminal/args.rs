@@ -219,14 +219,16 @@ Run the same command again to continue after an interruption: what was sent is n
     /// Remove messages without processing them
     #[command(after_help = "\
 Examples:
+  Before any discard, save this output, because the body can be the only copy:
+    oncebox quarantine show 01940c1e-… --consumer billing --body --json
   Let no copy of the event be applied:
     oncebox quarantine discard 01940c1e-… --consumer billing --final
-  Remove only the message, so that a replay can still apply the event:
+  Remove only the message, and accept that a later copy can be applied:
     oncebox quarantine discard 01940c1e-… --consumer billing
   Remove some messages of a list:
     oncebox quarantine discard list-3f9a2c --contains test@example.com
 
-To apply an event by hand, first save its body with `quarantine show --body --json`, and discard it with --final.
+To apply an event by hand, first save its body, and discard it with --final.
 Without --consumer, an event's id selects its messages of every consumer.")]
     Discard {
         #[command(flatten)]

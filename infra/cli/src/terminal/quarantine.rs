@@ -10,7 +10,7 @@ use crate::wording::{self, count};
 impl Print for List {
     fn print(&self, screen: &mut Screen) {
         if self.list.is_none() {
-            return screen.all_clear(if self.is_filtered {
+            return screen.all_clear(if self.is_filtered() {
                 "No message matches."
             } else {
                 "No message is in quarantine."

@@ -8,6 +8,7 @@ mod advice;
 mod calls;
 mod caps;
 mod denied_topics;
+mod discards;
 mod discovery;
 mod doctor;
 mod doubts;

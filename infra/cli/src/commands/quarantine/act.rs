@@ -10,7 +10,7 @@ use oncebox::time::Deadline;
 use serde::Deserialize;
 
 use super::done::{Done, Outcome};
-use super::message::{CHANGED, NO_HANDLER_RUNS, TIMEOUT, pending_call, redrive, replay_for};
+use super::message::{CHANGED, NO_HANDLER_RUNS, ONLY_COPY, TIMEOUT, pending_call, redrive, replay_for};
 use super::order::group_of;
 use super::origin::{check_origin, owners, reroute};
 use super::pace::run_each;
@@ -21,7 +21,7 @@ use crate::deployment::aws::Aws;
 use crate::deployment::cases::Case;
 use crate::deployment::system::System;
 use crate::failure::Failure;
-use crate::shell::Suggest;
+use crate::shell::{Options, Suggest};
 use crate::text::text;
 use crate::wording::{DISCARD_COVERS_ALL, count};
 
@@ -48,7 +48,7 @@ pub(crate) async fn act(
     let selected_cases = groups.values().sum();
     let mut done = Done { action, selected: selected_cases, is_dry_run: targets.writing.dry_run, ..Done::default() };
     if selected_cases == 0 {
-        return Err(nothing_selected(system));
+        return Err(nothing_selected(system, targets));
     }
     selected.missing.iter().for_each(|target| operator.tell(&selected.not_found(target).into()));
     operator.tell(&describe(&groups));
@@ -57,7 +57,8 @@ pub(crate) async fn act(
             "a message is not sent while the outcome of its call is unknown; ask the provider, then add --executed or \
              --not-executed to: "
         );
-        operator.tell(&(advice + Suggest::Resolve.of("EVENT", &system.scope)));
+        let consumer = Options::NONE.with_each("consumer", &targets.consumer);
+        operator.tell(&(advice + Suggest::Resolve.of("EVENT", &system.scope).options(consumer)));
     }
     if verb == Verb::Discard && selected.cases()?.flatten().any(|case| case.has_several_events) {
         operator.tell(&text!("Warning: a message has several events, and {DISCARD_COVERS_ALL}."));
@@ -67,6 +68,8 @@ pub(crate) async fn act(
         operator.tell(&text!(
             "A later copy can still be applied. To apply an event by hand, save its body, and add --final."
         ));
+        operator.tell(&text!("{ONLY_COPY} First save the output of:"));
+        selected.save_bodies(&system.scope).into_iter().for_each(|save| operator.tell(&save.into()));
     }
     let question = match verb {
         Verb::Redrive => format!("Send {} back to where they came from?", count(selected_cases, "message")),
@@ -176,7 +179,7 @@ async fn carry_out_alone(
             }
             _ if advice == Some(Advice::AskProvider) => Err(Failure::Failed(
                 text!("the call may have been carried out; ask the provider, then use: ")
-                    + Suggest::Resolve.of("EVENT", &system.scope),
+                    + Suggest::Resolve.of("EVENT", &system.scope).option("consumer", &case.owner),
             )),
             (Verb::Redrive | Verb::Reroute, _) => {
                 if verb == Verb::Reroute {

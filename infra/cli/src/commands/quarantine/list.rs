@@ -18,6 +18,9 @@ use crate::shell::{Options, Suggest};
 use crate::text::{Text, text};
 use crate::wording::count;
 
+const BY_HAND: &str = "you will do the work of all these messages by hand";
+const ONLY_REMOVE: &str = "you want to remove the messages, and accept that later copies can be applied";
+
 /// What is in quarantine: groups, and the first messages.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct List {
@@ -30,7 +33,7 @@ pub(crate) struct List {
     #[serde(skip)]
     pub(crate) has_more: bool,
     #[serde(skip)]
-    pub(crate) is_filtered: bool,
+    pub(crate) filter: Filter,
     /// Whether any message has several events.
     #[serde(skip)]
     pub(crate) has_several_events: bool,
@@ -70,8 +73,7 @@ pub(crate) async fn list(
     limit: usize,
     max_rows: usize,
 ) -> Result<List, Failure> {
-    let is_filtered = *filter != Filter::default();
-    let mut list = List { scope: system.scope.clone(), is_filtered, ..List::default() };
+    let mut list = List { scope: system.scope.clone(), filter: filter.clone(), ..List::default() };
     let mut groups: BTreeMap<(String, String, String), Group> = BTreeMap::new();
     let mut saved: Option<SavedList> = None;
     for (table, quarantine) in system.quarantines(aws) {
@@ -142,6 +144,10 @@ pub(crate) async fn list(
 }
 
 impl List {
+    pub(crate) fn is_filtered(&self) -> bool {
+        self.filter != Filter::default()
+    }
+
     /// Returns the saved list if its messages can be repaired together. They must have one reason, because otherwise garbage is
     /// mixed with what customers wait for. Only a person can decide about unknown calls, one by one.
     pub(crate) fn repairable(&self) -> Option<&str> {
@@ -158,34 +164,29 @@ impl List {
             next.push(Text::or(&format!("fix the cause, and send {messages} back")) + Suggest::Redrive.of(list, scope));
         } else {
             for reason in self.reasons().into_iter().filter(|reason| *reason != Reason::Unknown.as_str()) {
-                let list = Suggest::ListQuarantine.within(scope).option("reason", reason);
+                let narrower = Filter { reason: Some(reason.to_owned()), ..self.filter.clone() };
+                let list = Suggest::ListQuarantine.within(scope).options(narrower.options());
                 next.push(Text::or(&format!("list those with the reason {reason}, to repair them together")) + list);
             }
         }
         if next.len() > 1 { next } else { vec![trace.which("says what to do with one message, with its id for EVENT")] }
     }
 
-    /// Returns the ways to end all these messages without a redrive.
+    /// Returns the ways to end the messages of each consumer without a redrive.
     pub(crate) fn discards(&self) -> Vec<Conditional> {
         let Some(list) = self.repairable() else { return Vec::new() };
-        let command = |kind: Suggest| kind.of(list, &self.scope);
-        let by_hand = Conditional {
-            save_body: Some(command(Suggest::SaveBody)),
-            ..Conditional::new("you will do the work of all these messages by hand", command(Suggest::FinalDiscard))
-        };
-        let plain = Conditional::new(
-            "you want to remove them, but still be able to replay their events",
-            command(Suggest::Discard),
-        );
-
-        // Garbage has no event, and thus no inbox row.
-        let has_events = self.groups.iter().any(|group| !group.event_type.is_empty());
-        has_events
-            .then_some(by_hand)
-            .into_iter()
-            .chain([plain])
-            .map(|one| one.covering(self.has_several_events))
-            .collect()
+        let consumers = BTreeSet::from_iter(self.groups.iter().map(|group| &group.consumer));
+        let mut discards = Vec::new();
+        for &consumer in &consumers {
+            let own = Options::NONE.with_each("consumer", (consumers.len() > 1).then_some(consumer));
+            let command = |kind: Suggest| kind.of(list, &self.scope).options(own.clone());
+            // Garbage has no event, and thus no inbox row.
+            if self.groups.iter().any(|group| group.consumer == *consumer && !group.event_type.is_empty()) {
+                discards.push(Conditional::final_discard(consumer, BY_HAND, command));
+            }
+            discards.push(Conditional::plain_discard(consumer, ONLY_REMOVE, command));
+        }
+        discards.into_iter().map(|one| one.covering(self.has_several_events)).collect()
     }
 
     fn reasons(&self) -> BTreeSet<&str> {

@@ -26,6 +26,9 @@ pub(super) const CHANGED: &str = "the message failed again or was edited after i
 pub(crate) const NO_HANDLER_RUNS: &str = "A discard emits no event, and schedules or cancels no timer. If the handler does any of \
                                           that, fix the cause and redrive instead.";
 
+/// What a discard without `--final` says before its question. An outbox can keep nothing, and other senders have none.
+pub(crate) const ONLY_COPY: &str = "A discard deletes the body, which can be the only copy of the event.";
+
 pub(super) fn not_in_quarantine(system: &System, event: &str) -> Failure {
     let trace = Suggest::Trace.of(event, &system.scope);
     Failure::Usage(text!("{event} is not in quarantine; see what happened to it with: ") + trace)

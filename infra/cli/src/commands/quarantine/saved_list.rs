@@ -9,7 +9,6 @@ use std::time::{Duration, SystemTime};
 use crate::deployment::aws::Aws;
 use crate::deployment::cases::Case;
 use crate::failure::Failure;
-use crate::shell::{Options, Suggest};
 use crate::text::text;
 
 const LIST_PREFIX: &str = "list-";
@@ -74,7 +73,7 @@ fn list_path(name: &str) -> Option<PathBuf> {
 /// Reads a saved list line by line.
 pub(crate) fn read_list(name: &str) -> Result<impl Iterator<Item = Result<Case, Failure>> + use<>, Failure> {
     let file = list_path(name).and_then(|path| File::open(path).ok());
-    let remedy = text!("; make a new one with: ") + Suggest::ListQuarantine.within(&Options::NONE);
+    let remedy = text!("; to make a new one, repeat your `quarantine list` with the same options");
     let missing = text!("there is no list {name:?} on this machine") + &remedy;
     let lines = BufReader::new(file.ok_or(Failure::Usage(missing))?).lines();
     let damaged = text!("the list {name} is damaged") + &remedy;

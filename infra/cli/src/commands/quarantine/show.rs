@@ -14,7 +14,7 @@ use crate::deployment::cases::Case;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Setting, System};
 use crate::deployment::{audit, cases};
 use crate::failure::Failure;
-use crate::shell::Suggest;
+use crate::shell::{Options, Suggest};
 use crate::text::text;
 use crate::wording::count;
 
@@ -65,7 +65,7 @@ pub(crate) async fn show(
     if messages.len() < cases.len() {
         let gone =
             text!("not shown: {}, removed or edited meanwhile; see: ", count(cases.len() - messages.len(), "message"))
-                + Suggest::ListQuarantine.within(&system.scope);
+                + Suggest::ListQuarantine.within(&system.scope).options(Options::NONE.with_each("consumer", consumer));
         if messages.is_empty() {
             return Err(Failure::Usage(gone));
         }

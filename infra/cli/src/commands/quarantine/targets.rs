@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
-use super::filter::{TextFilter, narrow};
+use super::filter::{Filter, TextFilter, narrow};
 use super::order::{fifo_in_order, is_standard};
 use super::saved_list;
 use crate::commands::operator::Writing;
@@ -13,7 +13,7 @@ use crate::deployment::aws::Aws;
 use crate::deployment::cases::{self, Case};
 use crate::deployment::system::System;
 use crate::failure::Failure;
-use crate::shell::Suggest;
+use crate::shell::{Command, Options, Suggest};
 use crate::text::{Text, text};
 use crate::wording::count;
 
@@ -105,9 +105,11 @@ impl Selected {
         Ok(groups)
     }
 
-    /// Returns the ids and the lists that name the messages.
-    pub(super) fn names(&self) -> BTreeSet<&str> {
-        self.found.iter().map(|case| &case.id).chain(&self.lists).map(String::as_str).collect()
+    /// Returns the commands that print the bodies of the messages.
+    pub(super) fn save_bodies(&self, scope: &Options) -> Vec<Command> {
+        let names = BTreeSet::from_iter(self.found.iter().map(|case| &case.id).chain(&self.lists));
+        let consumer = Options::NONE.with_each("consumer", &self.consumer);
+        names.into_iter().map(|name| Suggest::SaveBody.of(name, scope).options(consumer.clone())).collect()
     }
 
     pub(super) fn not_found(&self, target: &str) -> String {
@@ -147,9 +149,10 @@ pub(super) fn describe(groups: &Groups) -> Text {
     text!("Selected: {}", Vec::from_iter(parts).join(", "))
 }
 
-pub(super) fn nothing_selected(system: &System) -> Failure {
+pub(super) fn nothing_selected(system: &System, targets: &Targets) -> Failure {
+    let filter = Filter { consumer: targets.consumer.clone(), text: targets.text.clone(), ..Filter::default() };
     Failure::Usage(
         text!("none of these messages is in quarantine, and no such list is on this machine; see ")
-            + Suggest::ListQuarantine.within(&system.scope).in_backticks(),
+            + Suggest::ListQuarantine.within(&system.scope).options(filter.options()).in_backticks(),
     )
 }

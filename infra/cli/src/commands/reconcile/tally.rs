@@ -13,7 +13,7 @@ use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::judge::{Doubt, Judgement, State};
 use crate::deployment::outbox::id_of;
 use crate::deployment::system::{Function, System};
-use crate::shell::{Command, Suggest};
+use crate::shell::{Command, Options, Suggest};
 use crate::text::{Text, text};
 
 pub(super) struct Tally<'a> {
@@ -165,7 +165,8 @@ impl<'a> Tally<'a> {
         if let Some(first) = self.comparison.differences.first() {
             next.push(Suggest::Trace.of(&first.aggregate, scope).which("shows where the events of an entity stopped"));
         }
-        next.extend(self.lists.into_iter().map(Text::from));
+        let of_type = Options::NONE.with_each("type", &selected.event_type);
+        next.extend(self.lists.into_iter().map(|list| Text::from(list.options(of_type.clone()))));
         next.extend(self.needs_redo.then(|| Suggest::RestoreDryRun.within(scope).into()));
         for losses @ Losses { consumer, outbox, .. } in self.losses.values() {
             let replay = |events: Events| {

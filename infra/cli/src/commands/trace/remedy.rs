@@ -2,6 +2,7 @@
 //!
 //! The first remedy is a redrive. A person who does the event's work saves the body, discards with `--final`, and only then
 //! changes data, so that no copy can repeat that work. That discard cannot be undone, so it is a [`Conditional`].
+//! Every other discard also follows the saving of the body, because the event may be kept nowhere else.
 //! `next` can have alternatives, between which a person must choose.
 
 use oncebox::operations::{Advice, PendingCall, Summary};
@@ -16,7 +17,7 @@ use crate::wording::{DISCARD_COVERS_ALL, time};
 
 pub(super) const BOOK_A_SEQUENCE: &str = "docs/operations.md#book-a-sequence";
 const BY_HAND: &str = "you will do the event's work by hand, so that no copy may ever be applied";
-const REPLAY_LATER: &str = "you want to remove the message, but still be able to replay the event";
+const ONLY_REMOVE: &str = "you want to remove the message, and accept that a later copy can be applied";
 const DISCARDED_BEFORE: &str = "discarded before, so its effect may have been made by hand";
 const APPLIED_AFTER_EDIT: &str = "applied after an edit";
 const EDIT_IS_OBSOLETE: &str = "the edited message has no other event that must be applied";
@@ -65,18 +66,16 @@ impl Remedy<'_> {
 
     /// Returns the ways to end the message without a redrive, each with its purpose.
     pub(super) fn discards(&self) -> Vec<Conditional> {
-        let plain = |condition| Conditional::new(condition, self.command(Suggest::Discard));
-        let by_hand = Conditional {
-            save_body: Some(self.command(Suggest::SaveBody)),
-            ..Conditional::new(BY_HAND, self.command(Suggest::FinalDiscard))
-        };
+        let subject = format!("{} at {}", quoted(self.target), self.system.label(self.function));
+        let plain = |condition| Conditional::plain_discard(&subject, condition, |kind| self.command(kind));
+        let by_hand = Conditional::final_discard(&subject, BY_HAND, |kind| self.command(kind));
         let discards = match self.call {
             _ if self.history.is_finally_discarded && self.history.was_edited => vec![plain(EDIT_IS_OBSOLETE)],
             _ if !self.allows_final_discard() => Vec::new(),
             Some((_, Advice::Wait)) => Vec::new(),
             // A plain discard ends the call too, after which no replay applies the event.
             Some(_) => vec![by_hand],
-            None => vec![by_hand, plain(REPLAY_LATER)],
+            None => vec![by_hand, plain(ONLY_REMOVE)],
         };
         discards.into_iter().map(|discard| discard.covering(self.history.has_several_events)).collect()
     }
@@ -135,10 +134,9 @@ impl Remedy<'_> {
                         .comment("or if the response is a refusal, to send a new request"),
                 text!("to write the effects by hand instead, {}", self.order_by_hand()),
             ],
-            Advice::Discard if !self.history.has_several_events => vec![
-                "this is a copy of an event that was discarded, so remove it too:".into(),
-                self.command(Suggest::Discard).into(),
-            ],
+            Advice::Discard if !self.history.has_several_events => {
+                self.save_and_discard("this is a copy of an event that was discarded, so remove it too")
+            }
             Advice::Discard if !self.history.awaits_redrive => self.edit_and_redrive(
                 "this event was discarded, so remove it from its message, and send the other events back:",
             ),
@@ -149,15 +147,12 @@ impl Remedy<'_> {
     /// Returns what follows from a person's earlier discard or edit.
     fn after_repair(&self) -> Option<Vec<Text>> {
         let remove_copy = |state| {
-            vec![
-                text!("this event was {state}; remove this copy:"),
-                self.command(Suggest::Discard).into(),
-                Text::or("send it back, but only if the event must be applied after all")
-                    + self.command(Suggest::Redrive).comment("only if the event must be applied after all"),
-            ]
+            let redrive = Text::or("send it back, but only if the event must be applied after all")
+                + self.command(Suggest::Redrive).comment("only if the event must be applied after all");
+            [self.save_and_discard(&format!("this event was {state}; remove this copy")), vec![redrive]].concat()
         };
         let remove_event = |state| {
-            self.edit_and_redrive(&format!(
+            self.edit_and_redrive(text!(
                 "this event was {state}; unless it must be applied after all, remove it from its message, and send \
                  the other events back:"
             ))
@@ -177,7 +172,6 @@ impl Remedy<'_> {
     }
 
     fn for_reason(&self) -> Vec<Text> {
-        let discard = self.command(Suggest::Discard);
         let mut redrive = vec![
             "fix the cause of the error, then send the message back:".into(),
             self.command(Suggest::Redrive).into(),
@@ -190,7 +184,7 @@ impl Remedy<'_> {
                 "the message has other events too, so correct or remove this one, and send the message back:",
             ),
             Some(Reason::TooOld) if self.history.is_applied => {
-                vec!["this event was applied; remove this copy:".into(), discard.into()]
+                self.save_and_discard("this event was applied; remove this copy")
             }
             Some(Reason::TooOld) => vec![
                 "the event may have been applied, so compare its body with your data:".into(),
@@ -198,9 +192,12 @@ impl Remedy<'_> {
                 text!("to end it and add what is missing, {}", self.order_by_hand()),
             ],
             Some(Reason::Malformed) => {
-                let advice = "if this should be an event, correct it and send it back, otherwise discard it:";
-                [self.edit_and_redrive(advice), vec![Text::or("only discard it") + discard.comment("or only this")]]
-                    .concat()
+                let advice = text!("if this should be an event, correct it and send it back, otherwise discard it; ")
+                    + "the body can be the only copy, so first save the output of: "
+                    + self.command(Suggest::SaveBody);
+                let discard = Text::or("only discard it, after you have saved the body")
+                    + self.command(Suggest::Discard).comment("or only this");
+                [self.edit_and_redrive(advice), vec![discard]].concat()
             }
             _ if self.entry.received_from.is_fifo() => {
                 let order = vec![
@@ -221,7 +218,15 @@ impl Remedy<'_> {
         }
     }
 
-    fn edit_and_redrive(&self, advice: &str) -> Vec<Text> {
+    /// Returns two lines, because scripts expect the discard in the second.
+    fn save_and_discard(&self, advice: &str) -> Vec<Text> {
+        vec![
+            text!("{advice}, but first save the output of: ") + self.command(Suggest::SaveBody),
+            Text::caption("then remove it") + self.command(Suggest::Discard),
+        ]
+    }
+
+    fn edit_and_redrive(&self, advice: impl Into<Text>) -> Vec<Text> {
         vec![
             advice.into(),
             Text::step(1, "edit the message") + self.command(Suggest::Edit).comment("first"),

@@ -13,7 +13,7 @@ use crate::deployment::judge::is_in_restore_span;
 use crate::deployment::occupied::{self, Partitions};
 use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
-use crate::shell::{Options, Suggest, quoted};
+use crate::shell::{Suggest, quoted};
 use crate::text::{Text, text};
 
 /// How long after its record an edit can be stored.
@@ -98,7 +98,7 @@ impl Tables<'_> {
                 "finally, so every copy is a duplicate".into()
             } else if is_in_restore_span(self.function, applied.applied_at) {
                 text!("near the backup or after it; ")
-                    + Suggest::RestoreDryRun.within(&Options::NONE).in_backticks()
+                    + Suggest::RestoreDryRun.within(&self.system.scope).in_backticks()
                     + " shows whether it is still lost"
             } else if applied.is_redone {
                 "redone after a restore".into()

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use super::parts::{Tone, banner, encoded, next_steps, trace_link};
 use crate::commands::quarantine::done::{Done, Warnings};
 use crate::commands::quarantine::final_discard::{self, Plan};
-use crate::commands::quarantine::message::NO_HANDLER_RUNS;
+use crate::commands::quarantine::message::{NO_HANDLER_RUNS, ONLY_COPY};
 use crate::commands::report::Report;
 use crate::commands::switch::Switched;
 use crate::shell::{Options, Suggest};
@@ -13,8 +13,8 @@ use crate::wording::{count, printable};
 
 const EXECUTED: &str = "Has the provider confirmed this? The request is then never sent.";
 const NOT_EXECUTED: &str = "Has the provider confirmed this? The request is then sent again.";
-const BOTH_DISCARDS: &str = "After a discard, a replay can still apply the event. A final discard stops every copy. \
-                             Both cover all unfinished events of a message. \
+const BOTH_DISCARDS: &str = "Only a final discard stops later copies. \
+                             Both kinds cover all unfinished events of a message. \
                              Before you apply an event by hand, save its body, and then make a final discard.";
 
 pub(super) fn message_address(event: &str, consumer: &str) -> String {
@@ -46,7 +46,7 @@ pub(super) fn of_message(event: &str, consumer: &str, needs_resolution: bool, al
             (discard("Discard", "the message"))
             button.danger formaction="final-discard" { "Final discard…" }
         }
-        p.muted { (BOTH_DISCARDS) }
+        p.muted { (ONLY_COPY) " " (BOTH_DISCARDS) }
     }
 }
 
@@ -77,7 +77,7 @@ pub(super) fn of_selection(list: &str) -> Markup {
                 (discard("Discard selected", "the selected messages"))
                 button.danger name="verb" value="final_discard" { "Final discard of selected…" }
             }
-            p.muted { (BOTH_DISCARDS) }
+            p.muted { (ONLY_COPY) " " (BOTH_DISCARDS) }
             div #edit .card popover {
                 h3 { "Replace text in the selected bodies" }
                 label { "Find" input name="find"; }
@@ -100,7 +100,8 @@ fn redrive(label: &str, messages: &str) -> Markup {
 
 fn discard(label: &str, messages: &str) -> Markup {
     let question = format!(
-        "Remove {messages} for ever, with all unfinished events? A later copy can still be applied. {NO_HANDLER_RUNS}"
+        "Remove {messages} for ever, with all unfinished events? {ONLY_COPY} Copy it to a file first. \
+         A later copy can still be applied. {NO_HANDLER_RUNS}"
     );
     html! { button.danger name="verb" value="discard" data-confirm=(question) { (label) } }
 }

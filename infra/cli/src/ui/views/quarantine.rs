@@ -7,14 +7,14 @@ use oncebox::quarantine::Reason;
 
 use super::actions;
 use super::parts::{Tone, badge, conditional, empty, encoded, next_steps, timestamp, trace_link};
-use crate::commands::quarantine::filter::Filter;
+use crate::commands::quarantine::filter::{Filter, TextFilter};
 use crate::commands::quarantine::list::{Group, List, Message};
 use crate::deployment::system::{Function, System};
 use crate::wording::{self, at_least, count, printable};
 
 pub(crate) fn page(system: &System, filter: &Filter, list: &List, is_whole: bool, allow_writes: bool) -> Markup {
     html! {
-        (filters(system, filter, list.is_filtered))
+        (filters(system, filter, list.is_filtered()))
         @if let Some(saved) = &list.list {
             section.card {
                 header {
@@ -25,7 +25,7 @@ pub(crate) fn page(system: &System, filter: &Filter, list: &List, is_whole: bool
                         None => span.muted { "Open a group to repair its messages together." },
                     }
                 }
-                ul.groups { @for one in list.groups.iter().take(list.messages.len()) { (group(one)) } }
+                ul.groups { @for one in list.groups.iter().take(list.messages.len()) { (group(one, &filter.text)) } }
             }
             section.card {
                 @if allow_writes { (actions::of_selection(saved)) } @else { (actions::read_only()) }
@@ -35,7 +35,7 @@ pub(crate) fn page(system: &System, filter: &Filter, list: &List, is_whole: bool
                 }
             }
             section.card { h2 { "In the terminal" } (next_steps(&list.next())) (conditional(&list.discards())) }
-        } @else if list.is_filtered {
+        } @else if list.is_filtered() {
             (empty(is_whole, "No message matches", "Clear the filters to see all messages."))
         } @else {
             (empty(is_whole, "No message is in quarantine", "A message arrives here when retrying cannot help it."))
@@ -79,11 +79,14 @@ pub(super) fn reason(reason: &str) -> Markup {
     badge(tone, reason)
 }
 
-fn group(group: &Group) -> Markup {
+fn group(group: &Group, TextFilter { error, contains }: &TextFilter) -> Markup {
     let [consumer, why, event_type] = [&group.consumer, &group.reason, &group.event_type].map(|text| encoded(text));
+    let texts = [("error", error), ("contains", contains)].into_iter();
+    let texts =
+        String::from_iter(texts.filter_map(|(name, text)| Some(format!("&{name}={}", encoded(text.as_ref()?)))));
     html! {
         li {
-            a href={ "quarantine?consumer=" (consumer) "&reason=" (why) "&type=" (event_type) } {
+            a href={ "quarantine?consumer=" (consumer) "&reason=" (why) "&type=" (event_type) (texts) } {
                 strong.total { (group.messages) }
                 span { strong { (printable(&group.consumer)) } " " (printable(&group.event_type)) }
                 (reason(&group.reason))

@@ -31,7 +31,7 @@ use crate::deployment::cases::Case;
 use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::progress;
-use crate::shell::{Command, Options, Suggest};
+use crate::shell::Command;
 use crate::text::{Text, text};
 use crate::wording::count;
 
@@ -139,7 +139,7 @@ impl<'a> Discard<'a> {
             return Err(Failure::Usage(if is_narrowed && selected.missing.is_empty() {
                 text!("none of these messages is in quarantine with this text; check --contains and --error")
             } else {
-                not_yet(nothing_selected(self.system))
+                not_yet(nothing_selected(self.system, targets))
             }));
         } else if !groups.is_empty() {
             self.operator.tell(&describe(&groups));
@@ -182,9 +182,7 @@ impl<'a> Discard<'a> {
     /// Returns whether to commit.
     fn ask(&self, selected: &Selected, targets: &Targets, messages: usize) -> Result<bool, Failure> {
         if targets.writing.dry_run || !targets.writing.yes {
-            let consumer = Options::NONE.with_each("consumer", &targets.consumer);
-            let show = |name| Suggest::SaveBody.of(name, &self.system.scope).options(consumer.clone());
-            cautions(selected.names().into_iter().map(show)).iter().for_each(|line| self.operator.tell(line));
+            cautions(selected.save_bodies(&self.system.scope)).iter().for_each(|line| self.operator.tell(line));
         }
         targets.writing.proceed(self.operator, question(messages))
     }

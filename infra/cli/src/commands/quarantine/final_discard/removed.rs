@@ -101,8 +101,8 @@ fn not_final(system: &System, function: &Function, key: &str) -> Failure {
     let replay =
         Suggest::Replay.within(&system.scope).option("event", id).option("consumer", system.unique_name(function));
     let problem = text!(
-        "the message has left the quarantine of {who} without a final discard, so a copy can still be applied; unless you have \
-         already applied the event by hand, send it again with "
+        "the message has left the quarantine of {who} without a final discard, so a copy can still be applied; if an outbox \
+         keeps the event, and you have not applied it by hand, send it again with "
     );
     Failure::Failed(not_yet(problem + replay.in_backticks() + ", and use --final if it returns to quarantine"))
 }

@@ -26,6 +26,7 @@ async fn the_advice_for_every_quarantined_message_is_safe_to_follow() {
         let (state @ [_, events, _, inbox, ..], shown) = (one.state, one.shown());
         let check = |holds: bool, rule: &str| assert!(holds, "{rule}\n{state:?}\n{shown}");
         check(!shown.contains("retrie") && !shown.contains("by itself"), "what has ended is not called retried");
+        check(!shown.contains("replay"), "no replay is promised, because the event may not be kept");
         check(!shown.contains(" # "), "no command has a comment");
 
         // A person follows only one section.
@@ -38,11 +39,12 @@ async fn the_advice_for_every_quarantined_message_is_safe_to_follow() {
             let precedes =
                 |earlier: Option<usize>, later: Option<usize>| later.is_none() || earlier.is_some() && earlier < later;
 
+            let discard = first(&["oncebox quarantine discard"]);
+            check(precedes(first(&["--body --json"]), discard), "the body is saved before every discard");
             check(precedes(save, final_discard), "the body is saved before a final discard");
             check(precedes(final_discard, work), "the final discard precedes the work");
             check(final_discard.is_none() || work.is_some() || inbox == "final discard", "the work has its step");
             if events.starts_with("several") {
-                let discard = first(&["oncebox quarantine discard"]);
                 check(precedes(first(&["all unfinished events"]), discard), "a discard says what it covers");
             }
         }
