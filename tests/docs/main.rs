@@ -1,6 +1,15 @@
 //! The Rust examples of all Markdown pages, of which all compile and some run.
 #![allow(dead_code, unreachable_pub, reason = "the code is written as the reader's project has it")]
 
+/// Declares modules with the catalog's code. They use the `product` and the `select` beside them.
+macro_rules! from_catalog {
+    ($($name:ident),*) => {$(
+        pub mod $name {
+            include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/catalog/src/", stringify!($name), ".rs"));
+        }
+    )*};
+}
+
 mod adoption_after;
 mod busy_items;
 mod calls;
@@ -11,6 +20,7 @@ mod effects;
 mod formats;
 mod how_to;
 mod large_jobs;
+mod late_events;
 mod ledger;
 mod opentelemetry;
 #[rustfmt::skip] // It has the default format, as in the reader's project.
@@ -82,6 +92,26 @@ fn every_rust_example_is_part_of_this_test() {
             }
             let is_here = (0..3).any(|levels| sources.contains(&indent(code, levels)));
             assert!(is_here, "{} has an example that is not in tests/docs:\n{code}", page.display());
+        }
+    }
+}
+
+/// A `Value` rounds a decimal, and a write then has a guard for every attribute of the row.
+#[test]
+fn no_sample_converts_a_stored_row_through_a_value() {
+    // The import converts the rows of its file, which are not stored yet.
+    const OF_THE_FILE: [&str; 2] = ["Row::deserialize(file_row)", "Product::deserialize(file_row)"];
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    for file in [files(&root, "md"), files(&root.join("examples/catalog/src"), "rs")].concat() {
+        let text = fs::read_to_string(&file).unwrap();
+        let samples = match file.extension().unwrap().to_str() {
+            Some("md") => text.split("```rust").skip(1).filter_map(|rest| rest.split("```").next()).collect(),
+            _ => vec![text.as_str()],
+        };
+        for sample in samples.into_iter().filter(|sample| sample.contains("reads.")) {
+            let sample = OF_THE_FILE.iter().fold(sample.to_owned(), |sample, call| sample.replace(call, ""));
+            let converts = ["::deserialize(", "from_value"].iter().any(|call| sample.contains(call));
+            assert!(!converts, "{} must read the row into its struct:\n{sample}", file.display());
         }
     }
 }

@@ -1,8 +1,9 @@
 //! The examples of docs/how-to/reads.md.
 
+use aws_sdk_dynamodb::types::AttributeValue;
 use axum::extract::{Path, Query, State};
 use axum::{Json, Router, routing::get};
-use oncebox::prelude::*;
+use oncebox::{dynamodb::ListPage, prelude::*};
 use oncebox_testing::{Given, HttpRequest, Run, System};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -15,20 +16,23 @@ struct Line {
 #[derive(Serialize, Deserialize)]
 struct Order {
     pk: String,
-    /// A tombstone has no status.
-    status: Option<String>,
+    status: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    total: Option<bigdecimal::BigDecimal>,
 }
 
-async fn show(reads: Reads, State(app): State<Table>, Path(id): Path<String>) -> Result<Json<Order>, ApiError> {
-    let order: Option<Order> = reads.get_item(&app, (id, "ORDER")).await?;
-    let order = order.filter(|order| order.status.is_some());
+async fn show(
+    reads: Reads,
+    State(orders): State<Table>,
+    Path(id): Path<String>,
+) -> Result<Json<Order>, ApiError> {
+    let order: Option<Order> = reads.get_item(&orders, id).await?;
     order.map(Json).ok_or(ApiError::new(404, "there is no such order"))
 }
 
 async fn total(reads: Reads, app: Table, order_id: &str) -> Result<u64, HandlerError> {
     let lines: Vec<Line> = reads.all(app.list(order_id).begins_with("LINE#")).await?;
-    let total: u64 = lines.iter().filter_map(|line| line.cents).sum();
-    Ok(total)
+    Ok(lines.iter().filter_map(|line| line.cents).sum())
 }
 
 #[derive(Deserialize)]
@@ -39,27 +43,51 @@ struct Paging {
 async fn newest(
     caller: Caller,
     reads: Reads,
+    State(orders): State<Table>,
+    Query(paging): Query<Paging>,
+) -> Result<Json<ListPage<Order>>, ApiError> {
+    let list = orders.list(caller.id()).index("by_user", ["user_id", "placed_at"]).descending();
+    Ok(Json(reads.page(list.limit(20).after(paging.after)).await?))
+}
+
+async fn newest_of_mixed(
+    caller: Caller,
+    reads: Reads,
     State(app): State<Table>,
     Query(paging): Query<Paging>,
-) -> Result<Json<Value>, ApiError> {
+) -> Result<Json<ListPage<Order>>, ApiError> {
     let list = app.list(caller.id()).index("by_user", ["user_id", "placed_at"]).descending();
-    let page = reads.page::<Value>(list.limit(20).after(paging.after)).await?;
-    let mut items = Vec::new();
-    for row in page.items.iter().filter(|row| row["sk"] == "ORDER" && !row["status"].is_null()) {
-        let invalid = |_| HandlerError::transient(format!("the row {} is no Order", row["pk"]));
-        items.push(Order::deserialize(row).map_err(invalid)?);
+    #[derive(Deserialize)]
+    struct Row {
+        sk: String,
+        /// A tombstone has no status. `IgnoredAny` accepts a value of any type.
+        status: Option<serde::de::IgnoredAny>,
     }
-    Ok(Json(json!({ "items": items, "next": page.next })))
+
+    let list = list.filter(|row: Row| row.sk == "ORDER" && row.status.is_some());
+    Ok(Json(reads.page(list.limit(20).after(paging.after)).await?))
+}
+
+/// Follows the page's advice for one item of a table with tombstones and several kinds of rows.
+async fn status(reads: Reads, State(app): State<Table>, Path(id): Path<String>) -> Result<String, ApiError> {
+    #[derive(Deserialize)]
+    struct Order {
+        status: Option<String>,
+    }
+    let order: Option<Order> = reads.get_item(&app, (id, "ORDER")).await?;
+    order.and_then(|order| order.status).ok_or(ApiError::new(404, "there is no such order"))
 }
 
 fn api(env: &Env) -> impl Function {
-    let routes = Router::new().route("/", get(newest)).route("/{id}", get(show));
+    let routes = Router::new().route("/", get(newest_of_mixed)).route("/{id}", get(status));
+    let routes = routes.route("/plain", get(newest));
+    let routes = routes.route("/orders/{id}", get(show).with_state(env.table("ORDERS_TABLE", ["pk"])));
     let routes = routes.route("/me", get(async |caller: Caller| Json(caller.id().to_owned())));
     env.read_only_router(routes.with_state(env.table("APP_TABLE", ["pk", "sk"])))
 }
 
 fn system(rows: impl IntoIterator<Item = Value>) -> System {
-    let given = Given::new().strict().table("app", ["pk", "sk"]);
+    let given = Given::new().strict().table("app", ["pk", "sk"]).table("orders", ["pk"]);
     let given = given.index("app", "by_user", ["user_id", "placed_at"]);
     rows.into_iter().fold(given, |given, row| given.put("app", row)).system().seeds([0])
 }
@@ -113,11 +141,38 @@ fn pages_have_only_live_orders_and_continue_after_an_empty_one() {
 }
 
 #[test]
-fn an_order_that_does_not_fit_is_named_without_its_values() {
+fn the_field_that_does_not_fit_is_named_without_its_value() {
     system([]).run(|shop| {
         place(shop, [("ORDER", json!(41_114_111))]);
         assert_eq!(fetch(shop, "/").status(), 500);
         let history = format!("{shop:?}");
-        assert!(history.contains(r#"the row "o-0" is no Order"#) && !history.contains("41114111"), "{history}");
+        assert!(history.contains("`status` must be a string") && !history.contains("41114111"), "{history}");
+    });
+}
+
+#[test]
+fn the_plain_samples_fail_for_a_tombstone_instead_of_showing_it() {
+    system([]).run(|shop| {
+        shop.kit().memory().put_value("orders", json!({"pk": "live", "status": "paid"}));
+        shop.kit().memory().put_value("orders", json!({"pk": "deleted", "version": 2}));
+        place(shop, [("ORDER", Value::Null)]);
+        let paths = ["/orders/live", "/orders/missing", "/orders/deleted", "/plain"];
+        assert_eq!(paths.map(|path| fetch(shop, path).status()), [200, 404, 500, 500]);
+    });
+}
+
+#[test]
+fn a_page_keeps_38_digits_with_and_without_a_filter() {
+    let total = "1234567890123456789.0123456789012345678";
+    system([]).run(|shop| {
+        place(shop, [("ORDER", json!("paid"))]);
+        let mut row = shop.kit().memory().item("app", ["o-0", "ORDER"]).unwrap();
+        row.insert("total".into(), AttributeValue::N(total.into()));
+        shop.kit().memory().put_item("app", row);
+
+        let page = json!({"items": [{"pk": "o-0", "status": "paid", "total": total}], "next": null});
+        for path in ["/", "/plain"] {
+            assert_eq!(fetch(shop, path).json::<Value>().unwrap(), page);
+        }
     });
 }

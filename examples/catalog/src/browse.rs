@@ -1,5 +1,5 @@
-use crate::product::Product;
-use crate::view::View;
+use super::product::Product;
+use super::view::View;
 use axum::extract::{Path, Query, State};
 use axum::routing::get;
 use axum::{Json, Router};

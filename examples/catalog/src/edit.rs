@@ -1,5 +1,5 @@
-use crate::events::ProductChanged;
-use crate::product::Product;
+use super::product::Product;
+use super::publish::{delete, publish};
 use axum::extract::{Path, State};
 use axum::routing::put;
 use axum::{Json, Router};
@@ -45,28 +45,6 @@ async fn save(
         Ok((publish(new.clone(), &products), Json(new)))
     };
     commit.run(decide).await
-}
-
-async fn delete(
-    commit: Commit,
-    State(products): State<Table>,
-    Path(sku): Path<String>,
-) -> axum::response::Response {
-    let decide = async |reads: Reads| {
-        let old = Product::read(&sku, &reads, &products).await?;
-        let Some(old) = old.filter(|old| !old.is_deleted()) else {
-            return Err(ApiError::new(404, "there is no such product"));
-        };
-        let tombstone = Product::tombstone(&sku, old.version + 1);
-        Ok((publish(tombstone, &products), ()))
-    };
-    commit.run(decide).await
-}
-
-fn publish(product: Product, products: &Table) -> Transaction {
-    let (write, version) = (product.write_to(products), product.version);
-    let event = Emit::new(&ProductChanged { product }).sequence(version);
-    Transaction::new().apply(write).emit(event)
 }
 
 /// Refuses what a copy could not store: the category becomes a key, and the SKU a document's name.

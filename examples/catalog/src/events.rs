@@ -1,4 +1,4 @@
-use crate::product::Product;
+use super::product::Product;
 use serde::{Deserialize, Serialize};
 
 /// A product was created, changed or deleted.

@@ -1,7 +1,6 @@
 use oncebox::{dynamodb::Write, prelude::*};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_dynamo::string_set::StringSet;
-use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
 /// A row of the publisher, or an item of the view. A tombstone has only `sku` and `version`.
@@ -9,42 +8,17 @@ use std::collections::BTreeSet;
 pub struct Product {
     pub sku: String,
     /// A row that was written without a version counts as 0.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_default")]
     pub version: u64,
     pub name: Option<String>,
     pub category: Option<String>,
     /// Unlike a `HashSet` or a `Vec`, this gives a set the same order after every read.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    #[serde(default, deserialize_with = "null_as_default")]
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub tags: BTreeSet<String>,
 }
 
 impl Product {
-    /// Returns `None` for a row of another kind. In this table, only those rows have a `kind`.
-    pub fn from_row(mut row: Map<String, Value>) -> Result<Option<Self>, HandlerError> {
-        row.retain(|_, value| !value.is_null());
-        if row.contains_key("kind") {
-            return Ok(None);
-        }
-        // Serde's own error would quote a value.
-        let row = Value::Object(row);
-        Self::deserialize(&row).map(Some).map_err(|_| {
-            let problem = "does not fit Product; correct the row or the struct";
-            HandlerError::transient(format!("the row {} {problem}", row["sku"]))
-        })
-    }
-
-    /// Returns `None` for a row of another kind, and a tombstone if there is no row.
-    pub async fn read(
-        sku: &str,
-        reads: &Reads,
-        table: &Table,
-    ) -> Result<Option<Self>, HandlerError> {
-        match reads.get_item(table, sku).await? {
-            Some(row) => Self::from_row(row),
-            None => Ok(Some(Self::tombstone(sku, 0))),
-        }
-    }
-
     pub fn tombstone(sku: &str, version: u64) -> Self {
         Self {
             sku: sku.to_owned(),
@@ -73,4 +47,11 @@ fn set_or_remove(write: Write, attribute: &str, value: &Option<impl Serialize>) 
         Some(value) => write.set(attribute, value),
         None => write.remove(attribute),
     }
+}
+
+/// Accepts `NULL` too. `#[serde(default)]` alone accepts only a missing attribute.
+fn null_as_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
+    value: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(value).map(Option::unwrap_or_default)
 }

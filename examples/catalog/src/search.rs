@@ -1,7 +1,7 @@
-use crate::events::{DocumentOutdated, ProductChanged, ProductSnapshot};
-use crate::product::Product;
+use super::document::document;
+use super::events::{DocumentOutdated, ProductChanged, ProductSnapshot};
+use super::product::Product;
 use oncebox::{call::CallError, http::Method, prelude::*};
-use serde_json::{Value, json};
 use std::time::Duration;
 
 /// Keeps one document for each product in an external search index.
@@ -37,14 +37,6 @@ async fn send<E: Event>(
         let was_sent = serde_json::from_slice(response.request_body()).ok() == document;
         compare(row.clone(), was_sent, reads, products.clone())
     })))
-}
-
-fn document(row: &Product) -> Value {
-    let mut document = json!({ "name": row.name, "category": row.category });
-    if !row.tags.is_empty() {
-        document["tags"] = json!(row.tags);
-    }
-    document
 }
 
 /// Status 404 is a success only for a DELETE, which has no body.

@@ -1,5 +1,5 @@
-use crate::events::ProductSnapshot;
-use crate::product::Product;
+use super::events::ProductSnapshot;
+use super::select::is_product;
 use oncebox::prelude::*;
 use serde::{Deserialize, Serialize};
 
@@ -23,15 +23,12 @@ pub fn snapshot(env: &Env) -> impl Function {
 async fn scan(mut progress: Progress, outbox: Outbox, products: Table) -> Result<Progress, Error> {
     for _ in 0..PAGES_PER_INVOCATION {
         let emit_page = async |reads: Reads| {
-            let rest = products.scan().after(progress.after.as_ref());
-            let page = reads.page(rest.limit(ROWS_PER_PAGE)).await?;
-            let (after, mut rows) = (page.next, progress.rows);
+            let list = products.scan().filter(is_product).limit(ROWS_PER_PAGE);
+            let page = reads.page(list.after(progress.after.as_ref())).await?;
+            let (after, rows) = (page.next, progress.rows + page.items.len());
             let mut transaction = Transaction::new();
-            for row in page.items {
-                if let Some(product) = Product::from_row(row)? {
-                    transaction = transaction.emit(ProductSnapshot { product });
-                    rows += 1;
-                }
+            for product in page.items {
+                transaction = transaction.emit(ProductSnapshot { product });
             }
             Ok::<_, Error>((transaction, Progress { after, rows }))
         };

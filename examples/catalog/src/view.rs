@@ -1,5 +1,5 @@
-use crate::events::{ProductChanged, ProductSnapshot};
-use crate::product::Product;
+use super::events::{ProductChanged, ProductSnapshot};
+use super::product::Product;
 use oncebox::prelude::*;
 
 #[derive(Clone)]

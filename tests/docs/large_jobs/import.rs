@@ -2,67 +2,17 @@ use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
 
 use oncebox::{dynamodb::Write, prelude::*};
-use oncebox_testing::{Given, Run, System};
+use oncebox_testing::{Given, Operation, Run, System};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, json};
+use serde_json::json;
 
 use super::product;
+use super::select::{Row, is_product};
 
-use oncebox::{inbox::IdempotentRequest, telemetry::redacted_message};
-use serde_json::Value;
+const TOMBSTONE: &[&str] = &["sku", "version"];
+include!("import_sample.rs");
 
-#[derive(Deserialize)]
-struct Import {
-    import_id: String,
-    /// The rows stay JSON, because a `HashMap` in a struct would give a part another text in every run.
-    rows: Vec<Value>,
-}
-
-async fn import(file: Import, outbox: Outbox, products: Table) -> Result<(), Error> {
-    for (number, rows) in file.rows.chunks(25).enumerate() {
-        let key = format!("part-{number}").parse()?;
-        let part = IdempotentRequest::new("import", &file.import_id, &key, &serde_json::to_string(rows)?);
-        let decide = async |reads| Ok((create(rows, reads, &products).await?.idempotent(part), ()));
-        let Err(error) = outbox.run::<_, Error>(decide).await else { continue };
-        let cause = match error.downcast_ref() {
-            Some(CommitError::AlreadyCommitted { .. }) => continue,
-            // `index` counts the writes, and each row has one.
-            Some(CommitError::ConditionFailed { index, .. }) => format!("{} is in use", rows[*index]["sku"]),
-            _ => redacted_message(&*error),
-        };
-        return Err(format!("part {number}: {cause}").into());
-    }
-    Ok(())
-}
-
-async fn create(rows: &[Value], reads: Reads, products: &Table) -> Result<Transaction, Error> {
-    let mut transaction = Transaction::new();
-    for row in rows {
-        let product = Product::from_row(row.as_object().cloned().unwrap_or_default())?;
-        let product = product.filter(|product| !product.is_deleted());
-        let mut product = product.ok_or_else(|| format!("the row {} is no live product", row["sku"]))?;
-        if rows.iter().filter(|other| other["sku"] == row["sku"]).count() > 1 {
-            return Err(format!("{} is in the file twice", row["sku"]).into());
-        }
-
-        let old = Product::read(&product.sku, &reads, products).await?.unwrap_or_default();
-        product.version = old.version + 1;
-        // The key of an index cannot be empty.
-        product.category.take_if(|category| category.is_empty());
-
-        // This replaces a tombstone, but no live product and no row of another kind.
-        let write = product.write_to(products).if_none("name").if_none("kind");
-        let event = Emit::new(&ProductChanged { product }).sequence(old.version + 1);
-        transaction = transaction.apply(write).emit(event);
-    }
-    Ok(transaction)
-}
-
-fn import_products(env: &Env) -> impl Function {
-    env.producer(env.table("PRODUCTS_TABLE", ["sku"]), import)
-}
-
-/// The manual's product, to which its reader has added a map and a float.
+/// The catalog's product, to which a reader has added a map and a float.
 #[derive(Default, Serialize, Deserialize)]
 struct Product {
     #[serde(flatten)]
@@ -72,16 +22,6 @@ struct Product {
 }
 
 impl Product {
-    fn from_row(mut row: Map<String, Value>) -> Result<Option<Self>, HandlerError> {
-        let details = serde_json::from_value(row.remove("details").unwrap_or_default())?;
-        let weight = row.get("weight").and_then(Value::as_f64);
-        Ok(product::Product::from_row(row)?.map(|base| Self { base, details, weight }))
-    }
-
-    async fn read(sku: &str, reads: &Reads, table: &Table) -> Result<Option<product::Product>, HandlerError> {
-        product::Product::read(sku, reads, table).await
-    }
-
     fn write_to(&self, table: &Table) -> Write {
         self.base.write_to(table).set("details", &self.details).set("weight", self.weight)
     }
@@ -165,6 +105,28 @@ fn a_row_continues_the_versions_of_its_tombstone_even_if_that_has_just_changed()
 }
 
 #[test]
+fn a_row_with_unknown_attributes_stays_even_if_it_is_written_after_the_read() {
+    for row in [
+        json!({"sku": "p-0", "version": 3, "title": "Ours"}),
+        json!({"sku": "p-0", "revision": 3}),
+        json!({"sku": "p-0", "entity": "course", "version": "autumn"}),
+        json!({"sku": "p-0"}),
+    ] {
+        for before in [Some(row.clone()), Some(json!({"sku": "p-0", "version": 2})), None] {
+            system(before).run(|shop| {
+                let (memory, written) = (shop.kit().memory().clone(), row.clone());
+                shop.kit()
+                    .store()
+                    .before(Operation::Transact, async move || memory.put_value("products", written));
+                assert_eq!(error_of(shop, file("i-1", 0..2)), r#"part 0: "p-0" is in use"#);
+                assert_eq!(shop.item("products", "p-0"), row);
+                assert_eq!(rows_and_events(shop), (1, 0));
+            });
+        }
+    }
+}
+
+#[test]
 fn the_key_of_an_index_can_be_missing_null_or_empty() {
     let rows = json!([
         {"sku": "a", "name": ""},
@@ -193,6 +155,7 @@ fn an_error_names_its_cause_and_quotes_no_value() {
             for (row, cause) in [
                 (json!({"sku": "x", "name": "Pan", "tags": "secret"}), r#"the row "x" does not fit"#),
                 (json!({"sku": "x", "title": "secret"}), r#"the row "x" is no live product"#),
+                (json!({"sku": "x", "kind": "user", "name": "secret"}), r#"the row "x" is no live product"#),
                 (json!({"name": "secret"}), "the row null does not fit"),
                 (json!({"sku": "c-1", "name": "secret"}), r#""c-1" is in use"#),
                 (json!({"sku": "", "name": "secret"}), "empty"),

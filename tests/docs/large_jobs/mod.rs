@@ -2,7 +2,5 @@
 
 mod import;
 mod pages;
-#[rustfmt::skip] // It has the format of the catalog.
-#[path = "../../../examples/catalog/src/product.rs"]
-mod product;
 mod reference;
+from_catalog!(product, select);

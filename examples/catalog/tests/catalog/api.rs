@@ -1,4 +1,4 @@
-use crate::{delete, edit, save, system, tables};
+use crate::steps::{delete, edit, save, system, tables};
 use catalog::events::ProductChanged;
 use oncebox::http::Response;
 use oncebox_testing::{HttpRequest, Run};

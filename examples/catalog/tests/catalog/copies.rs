@@ -1,8 +1,11 @@
 //! View, counts and search index end equal to the publisher's table.
+//!
+//! `tests/docs/read_model` runs these histories too, with the manual's samples as the `service`.
 
-use crate::search_index::{Failure, SearchIndex};
-use crate::{delete, save, snapshot, system, tables, tags, with_other_rows};
-use catalog::events::DocumentOutdated;
+use super::search_index::{Failure, SearchIndex};
+use super::service::events::DocumentOutdated;
+use super::steps::{delete, save, snapshot, system, tables, with_other_rows};
+use super::tags;
 use oncebox::http::Response;
 use oncebox_testing::{Given, Run};
 use serde_json::{Value, json};
@@ -58,13 +61,13 @@ pub fn assert_equal_copies(run: &mut Run, index: &SearchIndex) {
 }
 
 /// A product that is older than its events, and has no version, beside rows of other kinds.
-fn with_old_product() -> Given {
+pub fn with_old_product() -> Given {
     let old = json!({ "sku": "old", "name": "Old", "category": "garden", "tags": tags("Old") });
     with_other_rows(tables()).put("products", old)
 }
 
 /// Changes two products at random, with a snapshot in the first half.
-fn random_history(run: &mut Run, index: SearchIndex, seed: u64, changes: usize) {
+pub fn random_history(run: &mut Run, index: SearchIndex, seed: u64, changes: usize) {
     let mut random = fastrand::Rng::with_seed(seed);
     let snapshot_at = random.usize(1..=changes / 2);
     for change in 0..changes {
@@ -85,43 +88,6 @@ fn random_history(run: &mut Run, index: SearchIndex, seed: u64, changes: usize) 
         }
     }
     assert_equal_copies(run, &index);
-}
-
-#[test]
-fn random_histories_end_with_equal_copies() {
-    for history in 0..10 {
-        println!("history {history}");
-        let system = system(with_old_product()).seeds([1, 2, 110 + history, 150 + history]);
-        system.run(|run| random_history(run, SearchIndex::start(run), history, 10));
-    }
-}
-
-#[test]
-fn random_histories_end_although_every_second_request_fails() {
-    for history in 0..5 {
-        println!("history {history}");
-        let system = system(with_old_product()).seeds([0, 150 + history]);
-        system.run(|run| {
-            let index = SearchIndex::start(run);
-            index.fail_every_second_request();
-            random_history(run, index, history, 10);
-        });
-    }
-}
-
-#[test]
-fn random_histories_end_with_equal_copies_after_any_crash() {
-    // Each pair of histories needs both tombstones and both comparisons.
-    let (changes, histories) = match std::env::var("WHOLE").as_deref() {
-        Ok("1") => (5, [(3, 100), (4, 1)]),
-        _ => (2, [(2, 1), (12, 1)]),
-    };
-    for (history, order) in histories {
-        println!("history {history}");
-        let system = system(with_old_product()).seeds([order]);
-        let test = |run: &mut Run| random_history(run, SearchIndex::start(run), history, changes);
-        system.crash_at_every_request().run(test);
-    }
 }
 
 #[test]

@@ -5,8 +5,8 @@
 
 use crate::copies::assert_equal_copies;
 use crate::search_index::SearchIndex;
+use crate::steps::{save, snapshot, system, tables};
 use crate::untidy::item;
-use crate::{save, snapshot, system, tables};
 use catalog::events::{DocumentOutdated, ProductChanged};
 use oncebox_testing::SqsMessage;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-use crate::{snapshot, tables};
+use crate::steps::{snapshot, tables};
 use catalog::events::ProductSnapshot;
 use oncebox_testing::{Run, System};
 use serde_json::json;
@@ -42,18 +42,27 @@ fn a_scan_continues_after_pages_without_a_product() {
             Vec::from_iter(emitted_skus(run)),
             ["sku-0", "sku-1", "sku-2"]
         );
-        assert!(run.kit().store().calls().len() <= 1000 / 10);
+        let requests = run.kit().store().calls();
+        let reads = requests
+            .iter()
+            .filter(|call| call.actions.is_empty())
+            .count();
+        assert_eq!(reads, 1000 / 50);
+        assert!(
+            requests.len() <= reads + 3,
+            "only a page with a product needs a commit"
+        );
     });
 }
 
 #[test]
-fn a_scan_names_a_product_that_does_not_fit_and_quotes_no_value() {
+fn a_scan_names_the_field_that_does_not_fit_and_quotes_neither_key_nor_value() {
     with_rows(3).run(|run| {
-        let row = json!({ "sku": "odd", "name": "secret", "version": "secret" });
+        let row = json!({ "sku": "secret", "name": "secret", "version": "secret" });
         run.kit().memory().put_value("products", row);
         let error = run.invoke(catalog::snapshot, json!({})).unwrap_err();
         assert!(
-            error.to_string().contains(r#""odd" does not fit"#),
+            error.to_string().contains("`version` must be u64"),
             "{error}"
         );
         assert!(!format!("{error:?}").contains("secret"), "{error:?}");

@@ -2,10 +2,11 @@
 
 use crate::copies::assert_equal_copies;
 use crate::search_index::SearchIndex;
-use crate::{delete, edit, other_rows, save, snapshot, system, tables, tags, with_other_rows};
+use crate::steps::{delete, edit, other_rows, save, snapshot, system, tables, with_other_rows};
+use crate::tags;
 use catalog::events::{DocumentOutdated, ProductChanged};
 use oncebox::{dynamodb::Item, http::Response};
-use oncebox_testing::{HttpRequest, Run};
+use oncebox_testing::{HttpRequest, Operation, Run};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -121,4 +122,31 @@ fn neither_an_empty_category_nor_a_deleted_row_is_counted_or_listed() {
             assert_eq!(run.item("view", "p").get("category"), None);
         });
     }
+}
+
+#[test]
+fn a_busy_counter_in_the_row_does_not_delay_a_deletion() {
+    let row = |visits: u32| json!({ "sku": "lamp", "name": "Lamp", "visits": visits });
+    let system = tables().put("products", row(0)).system();
+    system.seeds([0]).run(|run| {
+        let (memory, store) = (run.kit().memory().clone(), run.kit().store());
+        store.before(Operation::Transact, async move || {
+            memory.put_value("products", row(1))
+        });
+        assert_eq!(delete(run, "lamp"), 200);
+
+        // Each attempt writes the row, the event and the inbox row.
+        let requests = run.kit().store().calls();
+        assert_eq!(
+            requests
+                .iter()
+                .filter(|call| call.actions.len() > 2)
+                .count(),
+            1
+        );
+        assert_eq!(
+            run.items("products"),
+            [json!({ "sku": "lamp", "version": 1, "visits": 1 })]
+        );
+    });
 }
