@@ -276,6 +276,7 @@ check-changes: $(if $(NO_BUILD),,build) ## follow the recipes for a running syst
 .PHONY: check-copies
 check-copies: $(if $(NO_BUILD),,build) ## fill and repair the catalog's copies with a snapshot, under traffic: ROWS=3000, NO_BUILD=1
 	$(VENV) emulator
+	cd infra/local && ../../.local/emulator/bin/python -m unittest tests.copy_commands_test
 	@cd infra/local && ../../.local/emulator/bin/python -m tests.copies_test
 
 .PHONY: check-routes

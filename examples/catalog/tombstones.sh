@@ -3,23 +3,61 @@
 # It replaces no row, so you can repeat it, and products can change meanwhile.
 set -euo pipefail
 
-usage='name both tables, as in: ./tombstones.sh VIEW_TABLE PRODUCTS_TABLE'
-view=${1:?$usage}
-products=${2:?$usage}
+# Adapt these names to your tables.
+key=sku                # the only key of both tables
+version=version
+kind=kind              # an item of the view with this attribute is no product, and gets no tombstone
+view_index=by_category # an index that only the view has
 
-scan() {
-  aws dynamodb scan --table-name "$1" --consistent-read --projection-expression 'sku, version, kind' --query Items --output json
+refuse() {
+  echo "$1 Nothing was written." >&2
+  exit 1
 }
 
+usage='./tombstones.sh VIEW_TABLE PRODUCTS_TABLE'
+[[ $# == 2 && $1 != -* && $2 != -* ]] || refuse "Name two tables and no option, as in \"$usage\"."
+view=$1
+products=$2
+
+# Checks a table's key, and whether it has the view's index. With swapped tables, the tombstones would hide live products.
+check() {
+  local table=$1 needs_index=$2 description keys has_index
+  description=$(aws dynamodb describe-table --table-name "$table" --query Table --output json)
+
+  keys=$(jq --raw-output '[.KeySchema[].AttributeName] | join(" and ")' <<<"$description")
+  [[ $keys == "$key" ]] ||
+    refuse "The key of $table is $keys, and not $key. Check the table's name, or set \"key\" at the top of this script, which supports no sort key."
+
+  has_index=$(jq --arg name "$view_index" 'any(.GlobalSecondaryIndexes[]?; .IndexName == $name)' <<<"$description")
+  [[ $has_index == "$needs_index" ]] ||
+    refuse "The index $view_index must exist in $view, and not in $products. Name the view first, or set \"view_index\" at the top of this script."
+}
+check "$view" true
+check "$products" false
+
+scan() {
+  aws dynamodb scan --table-name "$1" --consistent-read --query Items --output json --projection-expression '#key, #version, #kind' \
+    --expression-attribute-names "{\"#key\": \"$key\", \"#version\": \"$version\", \"#kind\": \"$kind\"}"
+}
+
+put_if_absent() {
+  aws dynamodb put-item --table-name "$products" --item "$1" --condition-expression 'attribute_not_exists(#key)' \
+    --expression-attribute-names "{\"#key\": \"$key\"}"
+}
+
+items=$(scan "$view")
+[[ $(jq --arg version "$version" 'length == 0 or any(.[$version].N)' <<<"$items") == true ]] ||
+  refuse "No item of $view has a number in $version. Set \"version\" at the top of this script."
+
 # A tombstone needs a higher version than the view's item, or the view would skip it.
-tombstones=$({ scan "$view" && scan "$products"; } | jq --slurp --compact-output '
-  select(length == 2) | INDEX(.[1][]; .sku) as $rows
-  | .[0][] | select(.kind == null and $rows[.sku | tostring] == null)
-  | {sku, version: {N: (.version.N // 0 | tonumber + 1 | tostring)}}')
+tombstones=$({ echo "$items" && scan "$products"; } | jq --slurp --compact-output --arg key "$key" --arg version "$version" --arg kind "$kind" '
+  select(length == 2) | INDEX(.[1][]; .[$key]) as $rows
+  | .[0][] | select(.[$kind] == null and $rows[.[$key] | tostring] == null)
+  | {($key): .[$key], ($version): {N: (.[$version].N // 0 | tonumber + 1 | tostring)}}')
 
 written=0
 while read -r tombstone && [[ -n $tombstone ]]; do
-  if error=$(aws dynamodb put-item --table-name "$products" --item "$tombstone" --condition-expression 'attribute_not_exists(sku)' 2>&1); then
+  if error=$(put_if_absent "$tombstone" 2>&1); then
     echo "$tombstone"
     written=$((written + 1))
   elif [[ $error != *ConditionalCheckFailed* ]]; then
