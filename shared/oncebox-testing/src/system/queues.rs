@@ -88,6 +88,12 @@ impl Queues {
         }
     }
 
+    pub(super) fn hide_until(&mut self, time: Timestamp) {
+        for queued in self.messages.values_mut() {
+            queued.visible_at = queued.visible_at.max(time);
+        }
+    }
+
     pub(super) fn delete(&mut self, handle: &str, now: Timestamp) {
         let deleted = self.position(handle).and_then(|position| self.messages.remove(&position));
         if let Some(mut original) = deleted.filter(|queued| queued.is_fifo && !queued.is_copy) {

@@ -180,6 +180,18 @@ impl Run {
         self.sleep_until(end);
     }
 
+    /// Advances the clock by `time`, but delivers no message and fires no timer, as during an outage.
+    ///
+    /// The next [`settle`](Self::settle) or [`wait`](Self::wait) fires the timers that have become due. Their events, the
+    /// waiting messages and newer ones then arrive in any order that their queue allows.
+    pub fn hold_back(&mut self, time: Duration) {
+        self.relay();
+        let end = later(self.now(), time);
+        self.history.add(format_args!("the test holds all messages back until {end}"));
+        self.queues.hide_until(end);
+        self.sleep_until(end);
+    }
+
     /// Returns an item as JSON, or `null` if it does not exist. `key` is the value of the partition key, or a pair of
     /// partition key and sort key. [`MemoryStore::value`](crate::MemoryStore::value) returns your own type.
     #[must_use]

@@ -399,3 +399,36 @@ fn each_provider_gets_the_requests_to_its_url() {
         assert_eq!(["MAIL", "SHOP", "AWS"].map(|name| run.provider(name).requests().len()), [1, 0, 2]);
     });
 }
+
+#[test]
+fn a_timer_that_is_due_while_messages_are_held_back_fires_afterwards_and_once() {
+    fn reminders(env: &Env) -> impl Function {
+        let set = async |_: Message<Placed>| -> Handled {
+            Ok(Effects::new().schedule("remind", Duration::from_hours(1), step(1)))
+        };
+        let note = async |step: Message<Step>, orders: Table| -> Handled {
+            Ok(Effects::new().apply(orders.item("all").add("count", 1).set("last", step.number)))
+        };
+        env.consumer("reminders", orders(env)).on(set).on(note)
+    }
+    let deliveries: [fn(&mut Run); 2] = [Run::settle, |run| run.wait(Duration::from_hours(5))];
+    for deliver in deliveries {
+        let mut last_steps = BTreeSet::new();
+        given().system().function(reminders, Subscription::all()).crash_at_every_request().run(|run| {
+            run.publish(&placed("o-1"));
+            run.settle();
+            run.publish(&step(2));
+
+            let start = run.kit().database().now();
+            run.hold_back(Duration::from_hours(3));
+            assert_eq!(run.kit().database().now(), start + Duration::from_hours(3));
+            assert_eq!((run.items("orders"), run.events::<Step>()), (vec![], vec![]));
+
+            deliver(run);
+            let all = run.item("orders", "all");
+            assert_eq!((&all["count"], run.events::<Step>()), (&json!(2), vec![step(1)]));
+            last_steps.insert(all["last"].as_u64());
+        });
+        assert_eq!(last_steps.len(), 2, "the timer's event can pass the older message");
+    }
+}
