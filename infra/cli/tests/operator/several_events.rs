@@ -113,6 +113,14 @@ async fn a_message_that_cannot_be_quarantined_is_called_retried_until_it_is_quar
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_newer_retry_does_not_hide_a_message_that_cannot_be_quarantined() {
+    let mut log = deliver(&MemoryStore::new(), "s2", "no-such-table", 1).await;
+    log.push(json!({"message": "record failed", "quarantined": false, "error": "down", "spans": [{"event_id": "s9"}]}));
+    let (_, told) = busy_consumer(log).serve().await.tell("status");
+    assert!(told.contains("billing could not write its quarantine table"), "{told}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn after_a_final_discard_a_trace_asks_for_the_source() {
     for ids in [SALES, "s2"] {
         let aws = delivered(ids).await;

@@ -194,12 +194,14 @@ async fn consumer(
     })
 }
 
-/// Finds the newest failure of an event that the consumer has not applied since.
+/// Finds the newest failure of an event that the consumer has not applied since. One that could not be quarantined goes
+/// first, because other retries must not hide it.
 async fn newest_retry(aws: &Aws, system: &System, function: &Function) -> Result<Option<FailedAttempt>, Failure> {
     let mut checked = BTreeSet::new();
     // A minute is enough for a busy log.
     for millis in [60_000, logs::LAST_RETRY_MILLIS] {
-        let (failures, result) = logs::last_failures(aws, function, millis).await;
+        let (mut failures, result) = logs::last_failures(aws, function, millis).await;
+        failures.sort_by_key(|failure| failure.quarantine_error.is_none());
         for failure in failures {
             if !checked.insert(failure.event_id.clone()) {
                 continue;
