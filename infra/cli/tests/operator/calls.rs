@@ -92,6 +92,14 @@ pub(crate) async fn a_stored_refusal_is_sent_again(stack: &Stack, tool: &Tool<'_
     assert!(tool.json(&["trace", "order-api#refusal"]).1["steps"].to_string().contains("resolved as refused"));
     // The response to the new request is lost.
     assert_eq!(deliver(stack, "order-api", "refusal").await, "unknown");
+
+    // A response that is not final is replaced, without another request.
+    assert_eq!(deliver(stack, "order-api", "open").await, "unknown");
+    for (body, verdict) in [("", "permanent"), (r#""mail-1""#, "applied")] {
+        tool.json(&["quarantine", "resolve", "open", "--executed", "--body", body, "--no-redrive", "--yes"]);
+        assert_eq!(deliver(stack, "order-api", "open").await, verdict);
+    }
+    assert_eq!(tool.json(&["quarantine", "discard", "open", "--yes"]).1["done"], 1);
 }
 
 pub(crate) async fn the_advice_for_failed_effects_stops_a_copy_and_keeps_the_key(stack: &Stack, tool: &Tool<'_>) {

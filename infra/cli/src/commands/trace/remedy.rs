@@ -18,6 +18,8 @@ use crate::wording::{DISCARD_COVERS_ALL, time};
 pub(super) const BOOK_A_SEQUENCE: &str = "docs/operations.md#book-a-sequence";
 const BY_HAND: &str = "you will do the event's work by hand, so that no copy may ever be applied";
 const ONLY_REMOVE: &str = "you want to remove the message, and accept that a later copy can be applied";
+const ONLY_A_REFUSAL: &str = "send a new request, if the response is a refusal (replace a pending or empty one instead, with \
+                              --executed and the final --body)";
 const DISCARDED_BEFORE: &str = "discarded before, so its effect may have been made by hand";
 const APPLIED_AFTER_EDIT: &str = "applied after an edit";
 const EDIT_IS_OBSOLETE: &str = "the edited message has no other event that must be applied";
@@ -119,8 +121,9 @@ impl Remedy<'_> {
             }
             Advice::AskProvider => vec![
                 question(call).into(),
-                Text::either("it did, so record that, with the status of its response")
-                    + self.command(Suggest::ResolveExecuted).comment("it did, and responded with this status"),
+                Text::either(
+                    "it did, so record that, with the status of its response, and its --body if the handler reads it",
+                ) + self.command(Suggest::ResolveExecuted).comment("it did, and responded with this status"),
                 Text::or("it did not, so send the request")
                     + self.command(Suggest::ResolveNotExecuted).comment("it did not, so send it"),
             ],
@@ -128,7 +131,7 @@ impl Remedy<'_> {
                 "the call has a response, but its effects are missing:".into(),
                 Text::either("fix the cause of the error, and send the message back")
                     + self.command(Suggest::Redrive).comment("after you have fixed the cause of the error"),
-                Text::or("send a new request, if the response is a refusal")
+                Text::or(ONLY_A_REFUSAL)
                     + self
                         .command(Suggest::ResolveRefused)
                         .comment("or if the response is a refusal, to send a new request"),
