@@ -6,7 +6,7 @@ set -euo pipefail
 # Adapt these names to your tables.
 key=sku                # the only key of both tables
 version=version
-kind=kind              # an item of the view with this attribute is no product, and gets no tombstone
+kind=kind              # an attribute that no product has; items of the view with it get no tombstone
 view_index=by_category # an index that only the view has
 
 refuse() {
@@ -48,6 +48,10 @@ put_if_absent() {
 items=$(scan "$view")
 [[ $(jq --arg version "$version" 'length == 0 or any(.[$version].N)' <<<"$items") == true ]] ||
   refuse "No item of $view has a number in $version. Set \"version\" at the top of this script."
+
+skipped=$(jq --arg kind "$kind" 'map(select(.[$kind])) | length' <<<"$items")
+((skipped == 0)) ||
+  echo "Items of $view that are skipped because they have $kind: $skipped. If they are products, set \"kind\" at the top of this script, and run it again." >&2
 
 # A tombstone needs a higher version than the view's item, or the view would skip it.
 tombstones=$({ echo "$items" && scan "$products"; } | jq --slurp --compact-output --arg key "$key" --arg version "$version" --arg kind "$kind" '

@@ -94,6 +94,12 @@ class Commands(unittest.TestCase):
             self.assertIn(f": {written}. ", self.bash(script, view, products).stdout)
         self.assertCountEqual(self.rows(products), [live, {"id": gone, "counter": 5}])
 
+    def test_products_with_a_kind_are_not_skipped_silently(self) -> None:
+        view = self.table({"sku": "gone", "version": 2, "kind": "product"}, {"sku": "deleted", "version": 1}, index="by_category")
+        products = self.table({"sku": "deleted", "version": 1})
+        self.assertIn("because they have kind: 1. ", self.bash(SCRIPT, view, products).stderr)
+        self.assertIn(": 1. ", self.bash(SCRIPT.replace("kind=kind", "kind=none"), view, products).stdout)
+
     def test_the_scan_finds_a_row_by_the_field_that_does_not_fit(self) -> None:
         section = (ROOT / "docs/how-to/reads.md").read_text().partition("## Find a row that does not fit")[2]
         table = self.table(
