@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 #[derive(Deserialize)]
 struct Import {
     import_id: String,
-    /// The rows stay JSON, because a `HashMap` in a struct would give a part another text in every run.
+    /// The rows stay JSON. A `HashMap` changes its order, so a second run would look like another request.
     rows: Vec<Value>,
 }
 

@@ -27,10 +27,12 @@ mod select {
     #[derive(serde::Deserialize)]
     pub struct Row {
         r#type: Option<String>,
+        #[serde(rename = "title")]
+        name: Option<serde::de::IgnoredAny>,
     }
 
     pub fn is_product(row: Row) -> bool {
-        row.r#type.is_none_or(|name| name == "product")
+        row.r#type.map_or(row.name.is_none(), |kind| kind == "product")
     }
 }
 
@@ -128,7 +130,8 @@ fn with_the_advice_for_rows_with_a_type_a_deleted_product_leaves_both_copies() {
     assert!(include_str!("adapted.rs").contains(advice));
 
     let customer = json!({ "sku": "jane", "type": "customer", "title": "Dr", "category": "lamps" });
-    let rows = [lamp("deleted"), lamp("gone"), lamp("kept"), customer];
+    let untyped = json!({ "sku": "joe", "title": "Mr", "category": "lamps" });
+    let rows = [lamp("deleted"), lamp("gone"), lamp("kept"), customer, untyped];
     system(rows.into_iter().fold(tables(), |given, row| given.put("products", row))).run(|run| {
         let index = SearchIndex::start(run);
         take_snapshot(run);
@@ -148,7 +151,8 @@ fn with_the_advice_for_rows_with_a_type_a_deleted_product_leaves_both_copies() {
 
 #[test]
 fn an_import_refuses_a_live_row_and_then_replaces_its_tombstone_with_an_exact_decimal() {
-    let row = json!({ "sku": "lamp", "title": "New", "category": "lamps", "price": PRICES[1] });
+    let row =
+        json!({ "sku": "lamp", "type": "product", "title": "New", "category": "lamps", "price": PRICES[1] });
     let file = json!({ "import_id": "i-1", "rows": [row] });
     let system = tables().put("products", lamp("lamp")).system().seeds([0]);
     system.crash_at_every_request().run(|run| {
