@@ -29,7 +29,7 @@ pub(crate) struct Conditional {
     /// If a person will do the event's work: the command that prints the body, which `command` deletes.
     #[serde(skip_serializing_if = "Option::is_none")]
     save_body: Option<Command>,
-    /// The same for a discard that is not final. Scripts recognise a final discard by `save_body`.
+    /// The command that prints the body before a plain discard. Scripts recognise a final discard by `save_body`.
     #[serde(skip_serializing_if = "Option::is_none")]
     save_first: Option<Command>,
     /// Whose messages a discard removes. Completes "For".

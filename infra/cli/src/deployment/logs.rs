@@ -225,7 +225,7 @@ struct Parser<'a> {
     quarantine_errors: BTreeMap<String, String>,
     /// The newest rejection that cannot have moved to quarantine since.
     rejected: Option<FailedAttempt>,
-    /// Stands for a message with several events that was not quarantined. That line follows theirs, and names none of them.
+    /// The last rejected event of a message with several events that was not quarantined. The message's own line names no event.
     of_several: Option<FailedAttempt>,
 }
 
