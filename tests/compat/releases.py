@@ -17,6 +17,7 @@ ALL = (
     "2a2cfa33",
     "6acf5c89",
     "acd8a9ff",
+    "07b630b9",
 )
 
 # The first release has another layout, and test_first.py is its own check.
