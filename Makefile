@@ -52,7 +52,7 @@ build-release: ## build the packages to deploy, for arm64 or with ARCH=--x86-64
 	PATH="$(CURDIR)/.local/zig/bin:$$PATH" cargo lambda build --release --locked --lambda-dir target/lambda --output-format zip $(or $(ARCH),--arm64)
 
 # `make test` runs the tests inside the libraries, these suites, and one scenario. With `-p`, Cargo would compile the AWS SDK again.
-SUITES := consumer relay http router samples totals
+SUITES := consumer relay http router memory samples totals
 END_TO_END := orders::an_order_is_charged_and_reserved_once_and_a_rejected_order_is_refunded
 SIMULATIONS := oncebox-sim oncebox-explore
 # Parts of the names of the slowest tests, which `make test` and `make quick` skip.

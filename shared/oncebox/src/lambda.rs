@@ -1,5 +1,6 @@
 //! The connection to the Lambda runtime, which consumers, relay and sweeper share.
 
+use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::sync::Once;
 use std::time::Duration;
@@ -124,10 +125,16 @@ pub(crate) fn deadline(context: &Context, database: &Database) -> Deadline {
 /// Does the work of one invocation, and turns a panic into an error.
 pub(crate) async fn invoke<T>(work: impl Future<Output = T>) -> Result<T, InvocationError> {
     AssertUnwindSafe(IN_INVOCATION.scope((), work)).catch_unwind().await.map_err(|panic| {
-        // Dropping the payload could panic again.
-        std::mem::forget(panic);
+        drop_panic(panic);
         InvocationError::Panicked
     })
+}
+
+/// Frees the message of a caught panic. Any other payload is leaked, because dropping it could panic again.
+pub(crate) fn drop_panic(payload: Box<dyn Any + Send>) {
+    if !payload.is::<String>() && !payload.is::<&str>() {
+        std::mem::forget(payload);
+    }
 }
 
 #[cfg(test)]

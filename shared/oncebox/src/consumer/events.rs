@@ -8,6 +8,7 @@ use super::record::Record;
 use crate::decode::Events;
 use crate::event::{Envelope, Malformed, lenient};
 use crate::json;
+use crate::lambda::drop_panic;
 
 /// The most events in one message. With a timeout of 5 seconds, they need about 200 of the queue's 1,000 deliveries.
 const MAX_EVENTS: usize = 50_000;
@@ -37,8 +38,7 @@ impl Processor {
             events
         };
         catch_unwind(AssertUnwindSafe(decode)).unwrap_or_else(|panic| {
-            // Dropping the payload could panic again.
-            std::mem::forget(panic);
+            drop_panic(panic);
             vec![Err(Malformed::Explained("the decoder panicked; the log has the location".to_owned()))]
         })
     }

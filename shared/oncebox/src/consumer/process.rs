@@ -16,6 +16,7 @@ use crate::dynamodb::guard::read_log;
 use crate::effect::Gap;
 use crate::engine::{Committer, Delivery, InboxLookup, MessageAction, ReceiptNotes, RecordTrace, Verdict};
 use crate::event::{Envelope, Malformed};
+use crate::lambda::drop_panic;
 use crate::quarantine::{MessageRow, Reason};
 
 const STOPS_PROCESS: &str = "the message outlasted the retry window, so it stops the process, or DynamoDB was down; \
@@ -136,8 +137,7 @@ impl Processor {
             }
         };
         AssertUnwindSafe(apply).catch_unwind().await.unwrap_or_else(|panic| {
-            // Dropping the payload could panic again.
-            std::mem::forget(panic);
+            drop_panic(panic);
             Verdict::Transient("the handler panicked".to_owned())
         })
     }

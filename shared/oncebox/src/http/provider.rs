@@ -11,6 +11,7 @@ use super::Transport;
 use crate::call::{Response, Target};
 use crate::config::Reader;
 use crate::effect::error::HandlerError;
+use crate::lambda::drop_panic;
 use crate::quarantine::truncate;
 
 /// Bytes of a refusal's reason that are kept. The last error of a pending call has room for them and for our own words.
@@ -164,8 +165,7 @@ impl Provider {
     pub(super) fn reason_of(&self, refusal: &Response) -> Option<String> {
         // A panic, as over a proxy's HTML page, would make the outcome of a refused call unknown.
         let reason = catch_unwind(AssertUnwindSafe(|| (self.pick_reason)(refusal))).unwrap_or_else(|panic| {
-            // Dropping the payload could panic again.
-            std::mem::forget(panic);
+            drop_panic(panic);
             Some("the closure of refusal_reason panicked".to_owned())
         })?;
         let line = truncate(reason.trim(), MAX_REASON).replace(char::is_control, " ");

@@ -1,0 +1,3 @@
+//! What a function keeps in memory. These tests are a program of their own, because they replace the allocator.
+
+mod panics;
