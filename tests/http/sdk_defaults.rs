@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use aws_config::retry::RetryConfig;
+use aws_config::timeout::TimeoutConfig;
 use aws_config::{AppName, BehaviorVersion, ConfigLoader, Region, SdkConfig};
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
 use axum::Router;
@@ -114,9 +116,8 @@ async fn other_clients_make_the_same_attempts_in_the_kit_as_on_lambda() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn clients_of_different_services_share_one_connection() {
-    let _clock = RealTime::hold_clock();
+/// Starts a server. Returns our configuration for it, and the number of its connections.
+async fn counting_server() -> (SdkConfig, Arc<AtomicUsize>) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let connections = Arc::new(AtomicUsize::new(0));
@@ -124,11 +125,37 @@ async fn clients_of_different_services_share_one_connection() {
     let listener = listener.tap_io(move |_| _ = counted.fetch_add(1, Ordering::SeqCst));
     tokio::spawn(axum::serve(listener, Router::new().fallback(async |_: String| "{}")).into_future());
 
-    let config = signed_in(&oncebox::aws::config().await).into_builder().endpoint_url(url).build();
+    (signed_in(&oncebox::aws::config().await).into_builder().endpoint_url(url).build(), connections)
+}
+
+async fn write_with_each_service(config: &SdkConfig) {
     for service in [Service::DynamoDb, Service::Sqs, Service::DynamoDb] {
         service.write(config.clone()).await.unwrap();
         // The connection returns to its pool in a task of its own.
         tokio::task::yield_now().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_of_different_services_share_one_connection() {
+    let _clock = RealTime::hold_clock();
+    let (config, connections) = counting_server().await;
+    write_with_each_service(&config).await;
     assert_eq!(connections.load(Ordering::SeqCst), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_connection_is_used_after_fifty_idle_seconds() {
+    let _clock = RealTime::hold_clock();
+    // A client with other timeouts has a pool of its own.
+    for timeouts in [None, Some(TimeoutConfig::builder().connect_timeout(Duration::from_secs(7)).build())] {
+        let (config, connections) = counting_server().await;
+        let config = timeouts.map_or(config.clone(), |own| config.into_builder().timeout_config(own).build());
+
+        for (idle_ms, expected) in [(0, 1), (49_000, 1), (49_000, 1), (50_001, 2), (65_000, 3)] {
+            tokio::time::advance(Duration::from_millis(idle_ms)).await;
+            write_with_each_service(&config).await;
+            assert_eq!(connections.load(Ordering::SeqCst), expected, "after {idle_ms} ms");
+        }
+    }
 }

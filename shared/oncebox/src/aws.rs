@@ -30,7 +30,7 @@ mod http;
 ///
 /// A request that takes longer than 5 s is aborted and, if that is safe, retried, because a dead connection must not
 /// use up the invocation. The SDK's protection against stalled streams is disabled, so enable it for a client that
-/// streams, such as one for S3.
+/// streams, such as one for S3. A connection is not used again after 50 idle seconds.
 ///
 /// The SDK's behaviour version is `v2026_01_12`, so a newer SDK keeps the same retries and timeouts.
 pub async fn config() -> SdkConfig {

@@ -10,6 +10,8 @@ use aws_smithy_http_client::{Builder, Connector, ConnectorBuilder};
 use aws_smithy_runtime_api::client::http::{HttpConnectorSettings, SharedHttpConnector, http_client_fn};
 
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// DynamoDB is reported to close a connection after 60 idle seconds, which a frozen function does not notice.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// Creates one connection pool for all SDK clients.
 ///
@@ -30,6 +32,7 @@ pub(super) fn client() -> SharedHttpClient {
 
 fn connector(settings: Option<&HttpConnectorSettings>, components: Option<&RuntimeComponents>) -> Connector {
     let mut builder = ConnectorBuilder::default().tls_provider(Provider::Rustls(CryptoMode::AwsLc));
+    builder.set_pool_idle_timeout(Some(Some(IDLE_TIMEOUT)));
     builder.set_connector_settings(settings.cloned());
     builder.set_sleep_impl(components.and_then(RuntimeComponents::sleep_impl));
     builder.set_proxy_config(Some(ProxyConfig::from_env()));
