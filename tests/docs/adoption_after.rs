@@ -51,7 +51,7 @@ mod own_main {
     async fn main() -> Result<(), lambda_runtime::Error> {
         tracing_subscriber::fmt().json().init();
         std::panic::set_hook(Box::new(oncebox::telemetry::log_panic));
-        let aws = aws_config::load_defaults(aws_config::BehaviorVersion::latest()).await;
+        let aws = oncebox::aws::config().await;
         let app = Table::new("app", ["PK", "SK"]);
         let consumer = Consumer::with_state("credits", oncebox::aws::database(&aws), app)
             .inbox_in(InboxTable::new("app").keys("PK", "SK").ttl("ttl"))

@@ -82,8 +82,8 @@ impl ClientCall {
 
     /// Calls a provider that does not know idempotency keys. After a crash or an unknown outcome, `on_unknown` decides.
     ///
-    /// **Turn off the client's own retries**, which would repeat the call after a lost response. For an AWS SDK,
-    /// [`aws`](Self::aws) does that.
+    /// **Turn off the client's own retries**, which would repeat the call after a lost response. An AWS SDK needs
+    /// [`aws`](Self::aws) instead, because its DynamoDB client can retry in spite of `RetryConfig::disabled()`.
     pub fn not_idempotent<F, Fut, O>(provider: impl Into<String>, on_unknown: OnUnknown, call: F) -> Self
     where
         F: FnOnce() -> Fut + Send + 'static,

@@ -23,7 +23,7 @@ use crate::time::{Clock, Deadline, IdGenerator, RandomIds, SystemClock};
 /// # async fn start() {
 /// use oncebox::dynamodb::{Database, DynamoStore};
 ///
-/// let config = aws_config::load_defaults(aws_config::BehaviorVersion::latest()).await;
+/// let config = oncebox::aws::config().await;
 /// let database = Database::new(DynamoStore::new(aws_sdk_dynamodb::Client::new(&config)));
 /// # drop(database);
 /// # }
