@@ -90,6 +90,35 @@ fn a_second_filter_gets_only_what_the_first_has_kept() {
 }
 
 #[test]
+fn only_kept_rows_exceed_the_limit_of_all() {
+    for (rows, mistakes) in
+        [([note(1), line(2), note(3)], &[][..]), ([line(1), line(2), note(3)], &["argument-ignored"])]
+    {
+        let decide = async |reads: Reads| {
+            reads.all::<Line>(lines(app().scan()).limit(1)).await?;
+            Ok::<_, Error>((Transaction::new().apply(app().put(line(9))), ()))
+        };
+        let api = given(rows).producer(|kit| kit.outbox());
+        assert_eq!(api.when_called(async |outbox| outbox.run(decide).await.unwrap()).kit().mistakes(), mistakes);
+    }
+}
+
+#[test]
+fn a_filter_sees_only_what_its_index_projects() {
+    #[derive(Deserialize)]
+    struct Row {
+        deleted_at: Option<String>,
+    }
+    for (projected, listed) in [(&["deleted_at"][..], 1), (&[], 2)] {
+        let given = given([line(1), with(line(2), "deleted_at", "today")]);
+        reading(given.index_with("app", "narrow", ["shop"], projected), async |reads| {
+            let list = app().list("s").index("narrow", ["shop"]).filter(|row: Row| row.deleted_at.is_none());
+            assert_eq!(reads.all::<Value>(list).await.unwrap().len(), listed);
+        });
+    }
+}
+
+#[test]
 fn a_row_that_does_not_fit_names_its_field_but_no_key() {
     let without_kind = json!({ "order": "ann@example.test", "position": 2 });
     for (row, field) in [(without_kind, "kind"), (with(note(2), "kind", "line"), "quantity")] {
