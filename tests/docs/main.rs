@@ -10,6 +10,7 @@ macro_rules! from_catalog {
     )*};
 }
 
+mod absent_rows;
 mod adoption_after;
 mod busy_items;
 mod calls;
