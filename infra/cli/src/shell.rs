@@ -93,6 +93,8 @@ pub(crate) struct Command {
     operands: Vec<String>,
     options: Options,
     scope: Options,
+    /// The last option, whose value a person must add.
+    open: Option<&'static str>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -103,7 +105,7 @@ enum Program {
 
 impl Command {
     fn new(program: Program) -> Self {
-        Self { program, operands: Vec::new(), options: Options::NONE, scope: Options::NONE }
+        Self { program, operands: Vec::new(), options: Options::NONE, scope: Options::NONE, open: None }
     }
 
     /// Returns a command of the AWS command line, such as `sso login`.
@@ -129,6 +131,15 @@ impl Command {
         Self { options: self.options.and(more), ..self }
     }
 
+    /// Ends the options with one that lacks its value. The parser refuses that, whereas it would accept a placeholder.
+    pub(crate) fn open_option(self, name: &'static str) -> Self {
+        Self { open: Some(name), ..self }
+    }
+
+    pub(crate) fn has_open_option(&self) -> bool {
+        self.open.is_some()
+    }
+
     /// Returns whether it is a command of this tool with ids or names, which a person pastes instead of typing it.
     pub(crate) fn has_values(&self) -> bool {
         matches!(self.program, Program::Oncebox(_)) && !(self.operands.is_empty() && self.options.0.is_empty())
@@ -142,11 +153,12 @@ impl Command {
             Program::Aws(name) => ("aws", (name, "")),
         };
         let operands = String::from_iter(self.operands.iter().map(|operand| format!(" {}", quoted(operand))));
+        let open = self.open.map(|name| format!(" --{name}")).unwrap_or_default();
 
         if self.operands.iter().any(|operand| operand.starts_with('-')) {
-            format!("{program} {name}{options}{flags}{scope} --{operands}")
+            format!("{program} {name}{options}{flags}{scope}{open} --{operands}")
         } else {
-            format!("{program} {name}{operands}{options}{flags}{scope}")
+            format!("{program} {name}{operands}{options}{flags}{scope}{open}")
         }
     }
 }

@@ -188,6 +188,11 @@ impl Serialize for Text {
     }
 }
 
+/// Writes the lines for JSON, without the commands that a person must complete.
+pub(crate) fn for_scripts<S: Serializer>(lines: &[Text], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(lines.iter().filter(|line| !line.as_command().is_some_and(Command::has_open_option)))
+}
+
 /// Texts are compared as they are printed, however they were joined.
 impl Ord for Text {
     fn cmp(&self, other: &Self) -> Ordering {

@@ -244,8 +244,12 @@ Examples, after you have asked the provider:
     oncebox quarantine resolve 01940c1e-… --executed --status 202
   It has not:
     oncebox quarantine resolve 01940c1e-… --not-executed
-  Its stored response is a refusal:
-    oncebox quarantine resolve 01940c1e-… --refused")]
+  Its stored response is pending or empty, and this is the final one:
+    oncebox quarantine resolve 01940c1e-… --executed --status 200 --body '{\"status\": \"succeeded\"}'
+  Its stored response is a refusal, and it has done nothing:
+    oncebox quarantine resolve 01940c1e-… --refused
+
+--executed replaces the whole stored response, so the headers of keep_headers are lost.")]
     Resolve(Resolve),
 }
 

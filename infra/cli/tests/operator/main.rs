@@ -20,6 +20,8 @@ mod growth;
 mod invocations;
 mod layout;
 mod page;
+#[allow(dead_code, unreachable_pub, reason = "it includes a sample of the manual")]
+mod pending_payments;
 mod provider_reasons;
 mod quarantine;
 mod reconcile;

@@ -10,10 +10,10 @@ use oncebox_testing::{item, number, text};
 use oncebox_tests::{Behaviour, ProviderServer, Stack};
 use serde_json::json;
 
-use crate::calls;
 use crate::support::aws::{aws_config, patient_stack, queue_name, unsubscribe};
 use crate::support::rows::{create_account, create_stock, put, quarantined, write};
 use crate::support::tool::{Run, Tool, wait_for};
+use crate::{calls, pending_payments};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_case_is_explained_and_repaired_with_two_commands() {
@@ -163,6 +163,8 @@ async fn unusual_messages_are_repaired_or_refused() {
         calls::a_stored_refusal_is_sent_again(stack, tool).boxed_local(),
         calls::an_old_message_without_a_time_is_redriven_only_on_request(stack, tool).boxed_local(),
         calls::an_id_of_two_sources_resolves_neither_call(stack, tool).boxed_local(),
+        pending_payments::the_printed_choice_books_a_pending_payment_without_a_second_capture(stack, tool)
+            .boxed_local(),
         an_event_whose_destination_was_removed_is_sent_to_its_current_route(stack, tool).boxed_local(),
     ] {
         for mut row in stack.items("quarantine").await {

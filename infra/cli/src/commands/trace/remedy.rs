@@ -5,21 +5,25 @@
 //! Every other discard also follows the saving of the body, because the event may be kept nowhere else.
 //! `next` can have alternatives, between which a person must choose.
 
+use oncebox::http::Response;
 use oncebox::operations::{Advice, PendingCall, Summary};
 use oncebox::quarantine::Reason;
 
 use crate::commands::repair::Conditional;
 use crate::deployment::address::Address;
 use crate::deployment::system::{Function, Setting, System};
-use crate::shell::{Command, Suggest, quoted};
+use crate::shell::{Command, Options, Suggest, quoted};
 use crate::text::{Text, text};
 use crate::wording::{DISCARD_COVERS_ALL, time};
 
 pub(super) const BOOK_A_SEQUENCE: &str = "docs/operations.md#book-a-sequence";
 const BY_HAND: &str = "you will do the event's work by hand, so that no copy may ever be applied";
 const ONLY_REMOVE: &str = "you want to remove the message, and accept that a later copy can be applied";
-const ONLY_A_REFUSAL: &str = "send a new request, if the response is a refusal (replace a pending or empty one instead, with \
-                              --executed and the final --body)";
+const ONLY_NOT_FINAL: &str = "only if the response is pending or empty, ask the provider, and add its final body after --body, \
+                              in single quotes; change --status if the final answer has another; for a call through a client, \
+                              the body is the call's output as JSON";
+const ONLY_A_REFUSAL: &str = "send a new request, but only if the response is a refusal, and the provider has confirmed that it \
+                              has done nothing";
 const DISCARDED_BEFORE: &str = "discarded before, so its effect may have been made by hand";
 const APPLIED_AFTER_EDIT: &str = "applied after an edit";
 const EDIT_IS_OBSOLETE: &str = "the edited message has no other event that must be applied";
@@ -131,6 +135,7 @@ impl Remedy<'_> {
                 "the call has a response, but its effects are missing:".into(),
                 Text::either("fix the cause of the error, and send the message back")
                     + self.command(Suggest::Redrive).comment("after you have fixed the cause of the error"),
+                Text::or(ONLY_NOT_FINAL) + self.replace_response(call),
                 Text::or(ONLY_A_REFUSAL)
                     + self
                         .command(Suggest::ResolveRefused)
@@ -145,6 +150,13 @@ impl Remedy<'_> {
             ),
             _ => return None,
         })
+    }
+
+    /// Returns the command that replaces the stored response of a call. It keeps the status, by which a handler can decide.
+    fn replace_response(&self, call: &PendingCall) -> Command {
+        let status = call.response.as_ref().map(Response::status);
+        let answer = Options::NONE.with_flag("executed", true).with_each("status", status);
+        self.command(Suggest::Resolve).options(answer).open_option("body")
     }
 
     /// Returns what follows from a person's earlier discard or edit.

@@ -14,7 +14,7 @@ use crate::deployment::audit::Action;
 use crate::deployment::gaps::Gaps;
 use crate::rules::Warning;
 use crate::shell::Command;
-use crate::text::{Text, text};
+use crate::text::{Text, for_scripts, text};
 use crate::wording::{self, count};
 
 /// The story of an event or of an entity.
@@ -47,6 +47,7 @@ pub(crate) struct Trace {
     pub(crate) conditional: BTreeSet<Conditional>,
     /// The ways to end a quarantined message without a redrive.
     pub(crate) discards: BTreeSet<Conditional>,
+    #[serde(serialize_with = "for_scripts")]
     pub(crate) next: Vec<Text>,
     /// The commands at the end of `next` that read what a cap has left out.
     #[serde(skip)]
@@ -101,7 +102,7 @@ pub(crate) struct Step {
     pub(crate) what: What,
     pub(crate) detail: Text,
     /// What to do, if the chain has stopped here.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "for_scripts")]
     pub(crate) next: Vec<Text>,
     /// Why the message is in quarantine.
     #[serde(skip)]

@@ -7,8 +7,10 @@ mod states;
 
 use std::collections::BTreeSet;
 
+use serde_json::value::Serializer;
+
 use self::message::{PROPERTIES, advise_all};
-use crate::text::Text;
+use crate::text::{Text, for_scripts};
 
 #[tokio::test]
 async fn the_advice_for_a_quarantined_message_is_as_stored() {
@@ -16,7 +18,8 @@ async fn the_advice_for_a_quarantined_message_is_as_stored() {
     let shown = Vec::from_iter(all.iter().map(|one| (one.state, one.shown())));
     insta::assert_snapshot!("terminal", states::by_advice(&PROPERTIES, &shown));
 
-    let lines = BTreeSet::from_iter(all.iter().flat_map(|one| &one.next).map(ToString::to_string));
+    let in_json = |next| serde_json::from_value::<Vec<String>>(for_scripts(next, Serializer).unwrap()).unwrap();
+    let lines = BTreeSet::from_iter(all.iter().flat_map(|one| in_json(&one.next)));
     insta::assert_json_snapshot!("strings_of_next", lines);
 }
 

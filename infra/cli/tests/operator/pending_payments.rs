@@ -1,0 +1,70 @@
+//! The manual's payment gets an answer that is not final. A test in `quarantine.rs` runs this case.
+
+use std::sync::Arc;
+
+use oncebox::consumer::Consumer;
+use oncebox::dynamodb::{Database, DynamoStore};
+use oncebox::http::Provider;
+use oncebox::time::Deadline;
+use oncebox_testing::{ScriptedTransport, SqsBatch, text};
+use oncebox_tests::Stack;
+use serde_json::json;
+
+use crate::support::tool::{Run, Tool};
+
+include!("../../../../tests/docs/first_call_sample.rs");
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct OrderPlaced {
+    order_id: String,
+}
+oncebox::event!(OrderPlaced = "OrderPlaced", aggregate "Order", id order_id);
+
+/// Returns the verdict of the manual's consumer, which runs in this process with the name and the tables of `notification`.
+async fn deliver(stack: &Stack, bank: &ScriptedTransport, order: &str) -> &'static str {
+    let database = Database::new(DynamoStore::new(stack.dynamo.clone()));
+    let table = |name| stack.name(["tables", name]);
+    let consumer = Consumer::with_state("notification", database.clone(), Table::new(table("orders"), ["order_id"]));
+    let provider = Provider::new(table("pending-calls"), "https://bank.test", Arc::new(bank.clone())).unwrap();
+    let consumer = consumer.inbox(table("inbox")).quarantine(table("quarantine")).http(provider).on(capture);
+
+    let event = json!({"specversion": "1.0", "id": order, "source": "shop", "type": "OrderPlaced", "data": {"order_id": order}});
+    let queue = stack.name(["queues", "notification"]);
+    let batch = SqsBatch::standard(queue.rsplit('/').next().unwrap()).record("m-1", &event.to_string());
+    let batch = batch.to_json().replace("eu-central-1", "us-east-1");
+    let deadline = Deadline::after(database.now(), Duration::from_secs(300));
+    consumer.build().unwrap().process(&batch, deadline).await.unwrap()[0].verdict.name()
+}
+
+pub(crate) async fn the_printed_choice_books_a_pending_payment_without_a_second_capture(
+    stack: &Stack,
+    tool: &Tool<'_>,
+) {
+    for (order, status, body) in [("pending", 200, r#"{"status": "pending"}"#), ("empty", 202, "")] {
+        let bank = ScriptedTransport::default();
+        bank.always(move |_| Response::new(status, body));
+        assert_eq!(deliver(stack, &bank, order).await, "permanent");
+
+        let shown = tool.text(&["trace", order]);
+        let choices = Vec::from_iter(shown.lines().filter(|line| line.contains("oncebox quarantine resolve")));
+        let [choice, refused] = choices[..] else { panic!("{shown}") };
+        assert!(choice.contains(&format!("--executed --status {status} ")) && refused.contains("--refused"), "{shown}");
+        let json = tool.json(&["trace", order]).1.to_string();
+        assert!(json.contains("--refused") && !json.contains("--executed"), "{json}");
+
+        let call = async || stack.item("pending-calls", ["pk", &format!("notification#shop#{order}")]).await;
+        let stored = call().await;
+        for flags in ["", "--yes"] {
+            let unchanged = tool.paste(choice, flags);
+            let error = String::from_utf8_lossy(&unchanged.stderr);
+            assert!(unchanged.status.code() == Some(2) && error.contains("required for '--body"), "{unchanged:?}");
+        }
+        assert!(stored.contains_key("response_body") && call().await == stored);
+
+        let completed = tool.paste(&format!(r#"{choice} '{{"status": "succeeded"}}'"#), "--yes");
+        assert!(completed.status.success(), "{completed:?}");
+        assert_eq!([deliver(stack, &bank, order).await, deliver(stack, &bank, order).await], ["applied", "duplicate"]);
+        assert_eq!(stack.item("orders", ["order_id", order]).await["payment"], text("captured"));
+        assert_eq!(bank.requests().len(), 1);
+    }
+}
