@@ -126,7 +126,7 @@ async function editAndRedrive([first, ...others]) {
   const body = page.getByLabel("Body");
   assert.equal(JSON.parse(await body.inputValue()).data.sku, MARKUP);
   await body.fill((await body.inputValue()).replace("misspelt", "a-1"));
-  await person.follow("button", "Save the body", "edit: 1 of 1 message");
+  await person.follow("button", "Replace the body", "edit: 1 of 1 message");
   await select(...others);
   await person.press("button", "Edit…");
   await page.getByLabel("Find").fill("misspelt");

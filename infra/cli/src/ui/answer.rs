@@ -69,12 +69,15 @@ impl Ui<'_> {
                 return Err(Failure::Usage("type the id of an event or an entity".into()));
             }
             Request::Trace(Selected { event, .. }) => {
-                let trace = trace::run(aws, &find().await?, &event).await;
-                views::story::page(&trace, is_whole(), self.allow_writes)
+                let system = find().await?;
+                let trace = trace::run(aws, &system, &event).await;
+                views::story::page(&trace, &system.scope, is_whole(), self.allow_writes)
             }
             Request::Message(Selected { event, consumer, body }) => {
                 let only = Some(&*consumer).filter(|consumer| !consumer.is_empty());
-                views::message::page(&show::show(aws, &find().await?, &event, only, body).await?, self.allow_writes)
+                let system = find().await?;
+                let details = show::show(aws, &system, &event, only, body).await?;
+                views::message::page(&details, &system.scope, self.allow_writes)
             }
             Request::Quarantine(search) => {
                 let (system, filter) = (find().await?, search.filter());

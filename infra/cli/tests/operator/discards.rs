@@ -98,6 +98,29 @@ async fn question_help_and_page_warn_of_the_only_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn question_and_page_say_that_the_copies_of_an_event_with_a_call_are_quarantined() {
+    let aws = shop(&[["billing", "e-1", "permanent"]]).await;
+    let site = Site::open(&aws, &["ui", "--allow-writes"]).await;
+    for question in [aws.tell("quarantine discard api#e-1").1, site.read_until("/quarantine", "</html>").await.0] {
+        let words = Vec::from_iter(question.split_whitespace()).join(" ");
+        assert!(words.contains("call that may have been carried out, every copy is quarantined"), "{question}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_page_with_a_discard_has_a_command_that_saves_the_body() {
+    let aws = shop(&[["billing", "e-1", "permanent"]]).await;
+    let site = Site::open(&aws, &["ui", "--allow-writes"]).await;
+    for path in ["/quarantine", "/message?event=api%23e-1&consumer=billing&body=true", "/trace?event=api%23e-1"] {
+        let (page, _) = site.read_until(path, "</html>").await;
+        let (_, advice) = page.split_once("Before either discard").unwrap();
+        let command = advice.split_once("data-copy=\"").unwrap().1.split('"').next();
+        assert_eq!(follow(&aws, command.into_iter()), [first_body(&aws)], "{path}");
+        assert!(!page.contains("Save the body"), "no button saves a copy");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_advice_for_two_consumers_is_as_stored() {
     let aws = shop(&[["billing", "e-1", "permanent"], ["mail", "e-1", "permanent"]]).await;
     let [trace, list] = ["trace api#e-1", "quarantine list"].map(|command| {

@@ -10,7 +10,7 @@ use oncebox::time::Deadline;
 use serde::Deserialize;
 
 use super::done::{Done, Outcome};
-use super::message::{CHANGED, NO_HANDLER_RUNS, ONLY_COPY, TIMEOUT, pending_call, redrive, replay_for};
+use super::message::{CHANGED, LATER_COPY, NO_HANDLER_RUNS, ONLY_COPY, TIMEOUT, pending_call, redrive, replay_for};
 use super::order::group_of;
 use super::origin::{check_origin, owners, reroute};
 use super::pace::run_each;
@@ -65,9 +65,7 @@ pub(crate) async fn act(
     }
     if verb == Verb::Discard && !targets.writing.yes {
         operator.tell(&NO_HANDLER_RUNS.into());
-        operator.tell(&text!(
-            "A later copy can still be applied. To apply an event by hand, save its body, and add --final."
-        ));
+        operator.tell(&text!("{LATER_COPY} To apply an event by hand, save its body, and add --final."));
         operator.tell(&text!("{ONLY_COPY} First save the output of:"));
         selected.save_bodies(&system.scope).into_iter().for_each(|save| operator.tell(&save.into()));
     }

@@ -5,10 +5,10 @@ use maud::{Markup, html};
 use super::parts::{Tone, banner, encoded, next_steps, trace_link};
 use crate::commands::quarantine::done::{Done, Warnings};
 use crate::commands::quarantine::final_discard::{self, Plan};
-use crate::commands::quarantine::message::{NO_HANDLER_RUNS, ONLY_COPY};
+use crate::commands::quarantine::message::{LATER_COPY, NO_HANDLER_RUNS, ONLY_COPY};
 use crate::commands::report::Report;
 use crate::commands::switch::Switched;
-use crate::shell::{Options, Suggest};
+use crate::shell::{Command, Options, Suggest};
 use crate::wording::{count, printable};
 
 const EXECUTED: &str = "Has the provider confirmed this? The request is then never sent.";
@@ -25,7 +25,13 @@ pub(super) fn read_only() -> Markup {
     html! { p.muted { "To act on this page, start the tool with " code { "--allow-writes" } "." } }
 }
 
-pub(super) fn of_message(event: &str, consumer: &str, needs_resolution: bool, allow_writes: bool) -> Markup {
+pub(super) fn of_message(
+    event: &str,
+    consumer: &str,
+    scope: &Options,
+    needs_resolution: bool,
+    allow_writes: bool,
+) -> Markup {
     if !allow_writes {
         return read_only();
     }
@@ -46,7 +52,7 @@ pub(super) fn of_message(event: &str, consumer: &str, needs_resolution: bool, al
             (discard("Discard", "the message"))
             button.danger formaction="final-discard" { "Final discard…" }
         }
-        p.muted { (ONLY_COPY) " " (BOTH_DISCARDS) }
+        (before_discard(Suggest::SaveBody.of(event, scope).option("consumer", consumer)))
     }
 }
 
@@ -63,7 +69,7 @@ pub(super) fn of_list(list: &str, total: usize) -> Markup {
 }
 
 /// Returns the form to which the checkboxes of a list belong.
-pub(super) fn of_selection(list: &str) -> Markup {
+pub(super) fn of_selection(list: &str, scope: &Options) -> Markup {
     html! {
         form #selection method="post" action="selection" {
             // The key Enter in a field would press the first button.
@@ -77,7 +83,7 @@ pub(super) fn of_selection(list: &str) -> Markup {
                 (discard("Discard selected", "the selected messages"))
                 button.danger name="verb" value="final_discard" { "Final discard of selected…" }
             }
-            p.muted { (ONLY_COPY) " " (BOTH_DISCARDS) }
+            (before_discard(Suggest::SaveBody.of(list, scope)))
             div #edit .card popover {
                 h3 { "Replace text in the selected bodies" }
                 label { "Find" input name="find"; }
@@ -94,14 +100,21 @@ pub(super) fn of_selection(list: &str) -> Markup {
     }
 }
 
+fn before_discard(save_body: Command) -> Markup {
+    html! {
+        p.muted { (BOTH_DISCARDS) " " (ONLY_COPY) " Before either discard, save the output of:" }
+        (next_steps(&[save_body.into()]))
+    }
+}
+
 fn redrive(label: &str, messages: &str) -> Markup {
     html! { button.primary name="verb" value="redrive" data-confirm={ "Send " (messages) " back?" } { (label) } }
 }
 
 fn discard(label: &str, messages: &str) -> Markup {
     let question = format!(
-        "Remove {messages} for ever, with all unfinished events? {ONLY_COPY} Copy it to a file first. \
-         A later copy can still be applied. {NO_HANDLER_RUNS}"
+        "Remove {messages} for ever, with all unfinished events? {ONLY_COPY} First save the output of the command \
+         \"oncebox quarantine show\" on this page. {LATER_COPY} {NO_HANDLER_RUNS}"
     );
     html! { button.danger name="verb" value="discard" data-confirm=(question) { (label) } }
 }

@@ -9,15 +9,16 @@ use oncebox::quarantine::Reason;
 use super::parts::{timestamp, trace_link};
 use super::{actions, quarantine};
 use crate::commands::quarantine::show::{Detail, Details};
+use crate::shell::Options;
 use crate::wording::{count, printable, stored_error};
 
-pub(crate) fn page(details: &Details, allow_writes: bool) -> Markup {
+pub(crate) fn page(details: &Details, scope: &Options, allow_writes: bool) -> Markup {
     html! {
         @for message in &details.messages {
             section.card {
                 header { h2 { "In the quarantine of " (printable(&message.consumer)) } (quarantine::reason(&message.reason)) }
                 p.cause { (printable(&stored_error(&message.detail))) }
-                (actions::of_message(&message.id, &message.consumer, message.reason == Reason::Unknown.as_str(), allow_writes))
+                (actions::of_message(&message.id, &message.consumer, scope, message.reason == Reason::Unknown.as_str(), allow_writes))
             }
             div.halves {
                 section.card { h2 { "Facts" } (facts(message)) }
@@ -78,7 +79,7 @@ fn body(Detail { id, consumer, body, .. }: &Detail, allow_writes: bool) -> Marku
                 input type="hidden" name="shown" value=(fingerprint(body));
                 // A browser drops the first line break.
                 textarea name="body" rows="8" aria-label="Body" spellcheck="false" { "\n" (body) }
-                button data-confirm="Replace the body in quarantine?" { "Save the body" }
+                button data-confirm="Replace the body in quarantine?" { "Replace the body" }
             },
             Some(body) => pre { @for line in body.lines() { (printable(line)) "\n" } },
         }

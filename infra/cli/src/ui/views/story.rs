@@ -5,6 +5,7 @@ use maud::{Markup, html};
 use super::actions;
 use super::parts::{Tone, axis_end, badge, banner, conditional, millis, next_steps, percent, timestamp, trace_link};
 use crate::commands::trace::story::{Event, Step, Timeline, Trace, What};
+use crate::shell::Options;
 use crate::text::text;
 use crate::wording::{self, printable};
 
@@ -14,7 +15,7 @@ struct Axis {
     length: f64,
 }
 
-pub(crate) fn page(trace: &Trace, is_whole: bool, allow_writes: bool) -> Markup {
+pub(crate) fn page(trace: &Trace, scope: &Options, is_whole: bool, allow_writes: bool) -> Markup {
     let (tone, ending) = if trace.has_problem() {
         (Tone::Bad, trace.ending())
     } else if !trace.warnings.is_empty() || !trace.further_checks.is_empty() {
@@ -44,7 +45,7 @@ pub(crate) fn page(trace: &Trace, is_whole: bool, allow_writes: bool) -> Markup 
                 div.step.axis aria-hidden="true" {
                     svg.track { @for share in [0.0, 0.5, 1.0] { text x=(percent(share)) y="12" { (millis(axis.length * share)) } } }
                 }
-                @for (one, cause) in trace.all() { (event(one, cause, &axis, allow_writes)) }
+                @for (one, cause) in trace.all() { (event(one, cause, &axis, scope, allow_writes)) }
             }
         }
         @if !trace.timers.is_empty() { (super::timers::table(&trace.timers, allow_writes)) }
@@ -59,7 +60,7 @@ pub(crate) fn page(trace: &Trace, is_whole: bool, allow_writes: bool) -> Markup 
     }
 }
 
-fn event(event: &Event, cause: Option<&Event>, axis: &Axis, allow_writes: bool) -> Markup {
+fn event(event: &Event, cause: Option<&Event>, axis: &Axis, scope: &Options, allow_writes: bool) -> Markup {
     let Timeline { event_type, aggregate, .. } = &event.timeline;
     html! {
         article.event {
@@ -76,7 +77,7 @@ fn event(event: &Event, cause: Option<&Event>, axis: &Axis, allow_writes: bool) 
                 }
                 (trace_link(&event.target))
             }
-            ol { @for one in &event.shown_steps() { (step(event, one, axis, allow_writes)) } }
+            ol { @for one in &event.shown_steps() { (step(event, one, axis, scope, allow_writes)) } }
             @for (who, filter) in &event.refused_by {
                 p.muted { "The filter of " (printable(who)) " refuses it: " code { (printable(&filter.to_string())) } }
             }
@@ -84,7 +85,7 @@ fn event(event: &Event, cause: Option<&Event>, axis: &Axis, allow_writes: bool) 
     }
 }
 
-fn step(event: &Event, step: &Step, axis: &Axis, allow_writes: bool) -> Markup {
+fn step(event: &Event, step: &Step, axis: &Axis, scope: &Options, allow_writes: bool) -> Markup {
     let tone = match step.what {
         _ if step.is_stop() && step.what != What::Failed => Tone::Bad,
         What::Applied => Tone::Good,
@@ -111,7 +112,7 @@ fn step(event: &Event, step: &Step, axis: &Axis, allow_writes: bool) -> Markup {
                     strong { "Stopped here" }
                     (next_steps(&step.next))
                     @if step.what == What::Quarantined {
-                        (actions::of_message(&event.target, &step.who, step.needs_resolution, allow_writes))
+                        (actions::of_message(&event.target, &step.who, scope, step.needs_resolution, allow_writes))
                         a href=(actions::message_address(&event.target, &step.who)) { "Show the message" }
                     }
                 }
