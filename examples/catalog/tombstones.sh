@@ -7,7 +7,7 @@ set -euo pipefail
 key=sku                # the only key of both tables
 version=version
 kind=kind              # an attribute that no product has; items of the view with it get no tombstone
-view_index=by_category # an index that only the view has
+view_index=by_category # an index that only the view has; if you leave it empty, swapped tables go unnoticed
 
 refuse() {
   echo "$1 Nothing was written." >&2
@@ -28,6 +28,7 @@ check() {
   [[ $keys == "$key" ]] ||
     refuse "The key of $table is $keys, and not $key. Check the table's name, or set \"key\" at the top of this script, which supports no sort key."
 
+  [[ -n $view_index ]] || return 0
   has_index=$(jq --arg name "$view_index" 'any(.GlobalSecondaryIndexes[]?; .IndexName == $name)' <<<"$description")
   [[ $has_index == "$needs_index" ]] ||
     refuse "The index $view_index must exist in $view, and not in $products. Name the view first, or set \"view_index\" at the top of this script."

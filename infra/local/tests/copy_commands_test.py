@@ -76,6 +76,15 @@ class Commands(unittest.TestCase):
         self.assertIn(": 1. ", self.bash(SCRIPT, view, products).stdout)
         self.assertCountEqual(self.rows(products), [live, {"sku": "gone", "version": 3}])
 
+    def test_an_empty_index_skips_only_the_check_of_the_index(self) -> None:
+        view, products = self.table({"sku": "gone", "version": 2}), self.table()
+        self.assert_refused('"view_index" at the top', view, products)
+        script = SCRIPT.replace("view_index=by_category", "view_index=")
+        self.assert_refused("is id, and not sku", view, self.table(keys=("id",)), script=script)
+
+        self.assertIn(": 1. ", self.bash(script, view, products).stdout)
+        self.assertEqual(self.rows(products), [{"sku": "gone", "version": 3}])
+
     def test_a_sort_key_and_a_missing_table_are_refused(self) -> None:
         self.assert_refused("is sku and sk, and not sku", self.view(), self.table(keys=("sku", "sk")))
         done = self.bash(SCRIPT, self.view(), "no-such-table")
