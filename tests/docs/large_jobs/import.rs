@@ -108,6 +108,7 @@ fn a_row_continues_the_versions_of_its_tombstone_even_if_that_has_just_changed()
 fn a_row_with_unknown_attributes_stays_even_if_it_is_written_after_the_read() {
     for row in [
         json!({"sku": "p-0", "version": 3, "title": "Ours"}),
+        json!({"sku": "p-0", "version": 3, "name": "Ours", "deleted_at": 1}),
         json!({"sku": "p-0", "revision": 3}),
         json!({"sku": "p-0", "entity": "course", "version": "autumn"}),
         json!({"sku": "p-0"}),
