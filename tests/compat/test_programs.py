@@ -4,9 +4,9 @@ import functools
 import unittest
 
 from build import HERE, OUT, Package, compile_file, for_each, functions, released, run, sources, today
-from releases import BEFORE_GUARDS, NEWEST, OLDEST, WITH_PROGRAMS
+from releases import BEFORE_GUARDS, BEFORE_NEW_HTTP, NEWEST, OLDEST, WITH_PROGRAMS
 
-# Up to 0.1.9, this test builds a header from a string that is not ASCII. http 1.6 refuses that before the function runs.
+# In the releases of BEFORE_NEW_HTTP, this test builds a header from a string that is not ASCII. http 1.6 refuses that before the function runs.
 NEEDS_OLD_HTTP = "trace::tests::a_correlation_id_is_used_if_it_is_harmless"
 
 
@@ -42,7 +42,8 @@ class Programs(unittest.TestCase):
             commit, function = job
             function.check(built(commit), crates(commit))
             if function.root.exists() and commit in (OLDEST, NEWEST):
-                self.passes(commit, function, function.root, crates(commit), f"--skip={NEEDS_OLD_HTTP}")
+                skips = [f"--skip={NEEDS_OLD_HTTP}"] if commit in BEFORE_NEW_HTTP else []
+                self.passes(commit, function, function.root, crates(commit), *skips)
 
         for_each([(commit, each) for commit in distinct("functions") for each in functions(commit, "fault-injection")], check)
 

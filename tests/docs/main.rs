@@ -97,9 +97,9 @@ fn every_rust_example_is_part_of_this_test() {
     }
 }
 
-/// A `Value` rounds a decimal, and a write then has a guard for every attribute of the row.
+/// These calls usually convert a row from a `Value`, which rounds a decimal, and guards every attribute of the row.
 #[test]
-fn no_sample_converts_a_stored_row_through_a_value() {
+fn no_sample_that_uses_reads_calls_deserialize_or_from_value() {
     // The import converts the rows of its file, which are not stored yet.
     const OF_THE_FILE: [&str; 2] = ["Row::deserialize(file_row)", "Product::deserialize(file_row)"];
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
