@@ -287,7 +287,8 @@ check-routes: $(if $(NO_BUILD),,build) ## send a new project's events to a topic
 .PHONY: check-repairs check-services
 check-repairs: $(if $(NO_BUILD),,build) ## run every replay that the CLI prints, and count the effects: ONCEBOX_CLI=/OTHER/BUILD, NO_BUILD=1
 	$(VENV) emulator
-	cd infra/local && ../../.local/emulator/bin/python -m tests.repairs_test
+	cd infra/local && ../../.local/emulator/bin/python -m unittest tests.saved_body_test
+	cd infra/local && NO_BUILD=1 ../../.local/emulator/bin/python -m tests.repairs_test
 
 check-services: $(if $(NO_BUILD),,build) ## lose events between two services, and let each repair its own: ONCEBOX_CLI=/OTHER/BUILD, NO_BUILD=1
 	$(VENV) emulator
@@ -342,7 +343,7 @@ repository: ## write the repository's address into all packages and pages: URL=h
 	@python3 infra/repository.py '$(URL)'
 
 .PHONY: version
-version: ## set the version of all packages: VERSION=0.1.1
+version: ## set the version of all packages: VERSION=0.1.N
 	@python3 infra/version.py '$(VERSION)'
 
 PACKAGES := $(CURDIR)/target/packages

@@ -1,4 +1,4 @@
-//! Mistakes, most of which oncebox once had. Each is added from outside, by changing what the library gets or has stored.
+//! Mistakes that the exploration must find. Each is added from outside, by changing what the library gets or has stored.
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
 use oncebox_testing::text;
