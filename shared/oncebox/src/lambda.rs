@@ -77,7 +77,7 @@ where
 }
 
 /// Runs `handle` for every invocation, with the text of its event. The runtime would first read all of its JSON once more.
-#[cfg(all(feature = "aws", feature = "consumer"))]
+#[cfg(any(all(feature = "aws", feature = "consumer"), feature = "relay"))]
 pub(crate) async fn run_on_text<Fut, T>(handle: impl Fn(String, Context) -> Fut) -> Result<(), lambda_runtime::Error>
 where
     Fut: Future<Output = Result<T, InvocationError>>,

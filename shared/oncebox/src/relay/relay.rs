@@ -73,7 +73,11 @@ pub async fn serve(relay: Relay) -> Result<(), lambda_runtime::Error> {
              go only to FIFO destinations can have a relay of their own, but each event must have exactly one relay"
         );
     }
-    lambda::run(database, move |event, deadline| async move { relay.handle(event.get(), deadline).await }).await
+    lambda::start();
+    lambda::run_on_text(move |event, context| async move {
+        lambda::invoke(relay.handle(&event, lambda::deadline(&context, database))).await?
+    })
+    .await
 }
 
 impl Relay {
