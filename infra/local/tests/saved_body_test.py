@@ -43,7 +43,7 @@ class SavedBody(unittest.TestCase):
         shop.expect_in_quarantine(1)
         self.assertEqual(shop.quarantined()[0].get("message_group"), "Order#o-1" if is_fifo else None)
         saved = self.save_and_discard(shop, event)
-        for field in ("body", "message_attributes", "received_from"):
+        for field in ("body", "message_attributes", "received_from", "DataType", "StringValue"):
             self.assertIn(f"`{field}`", manual.section("Apply a saved body"))
 
         shop.set_blocked_account(balance_cents={"N": "0"})

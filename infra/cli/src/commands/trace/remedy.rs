@@ -20,8 +20,8 @@ pub(super) const BOOK_A_SEQUENCE: &str = "docs/operations.md#book-a-sequence";
 const BY_HAND: &str = "you will do the event's work by hand, so that no copy may ever be applied";
 const ONLY_REMOVE: &str = "you want to remove the message, and accept that a later copy can be applied";
 const ONLY_NOT_FINAL: &str = "only if the response is pending or empty, ask the provider, and add its final body after --body, \
-                              in single quotes; change --status if the final answer has another; for a call through a client, \
-                              the body is the call's output as JSON";
+                              in single quotes; change --status if the final answer has another status; for a call through a \
+                              client, the body is the call's output as JSON";
 const ONLY_A_REFUSAL: &str = "send a new request, but only if the response is a refusal, and the provider has confirmed that it \
                               has done nothing";
 const DISCARDED_BEFORE: &str = "discarded before, so its effect may have been made by hand";
