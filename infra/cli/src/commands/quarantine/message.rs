@@ -29,7 +29,7 @@ pub(crate) const NO_HANDLER_RUNS: &str = "A discard emits no event, and schedule
 /// What a discard without `--final` says before its question. An outbox can keep nothing, and other senders have none.
 pub(crate) const ONLY_COPY: &str = "A discard deletes the body, which can be the only copy of the event.";
 
-/// What becomes of other copies after a discard without `--final`.
+/// What happens to other copies after a discard without `--final`.
 pub(crate) const LATER_COPY: &str = "A later copy can still be applied. If the event has made a call that may have been carried out, every copy is quarantined instead.";
 
 pub(super) fn not_in_quarantine(system: &System, event: &str) -> Failure {
