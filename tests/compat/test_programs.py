@@ -6,7 +6,7 @@ import unittest
 from build import HERE, OUT, Package, compile_file, for_each, functions, released, run, sources, today
 from releases import BEFORE_GUARDS, BEFORE_NEW_HTTP, NEWEST, OLDEST, WITH_PROGRAMS
 
-# In the releases of BEFORE_NEW_HTTP, this test builds a header from a string that is not ASCII. http 1.6 refuses that before the function runs.
+# In BEFORE_NEW_HTTP, this test builds a header from a string that is not ASCII. http 1.6 refuses that before the function runs.
 NEEDS_OLD_HTTP = "trace::tests::a_correlation_id_is_used_if_it_is_harmless"
 
 

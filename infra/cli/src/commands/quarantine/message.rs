@@ -30,7 +30,8 @@ pub(crate) const NO_HANDLER_RUNS: &str = "A discard emits no event, and schedule
 pub(crate) const ONLY_COPY: &str = "A discard deletes the body, which can be the only copy of the event.";
 
 /// What happens to other copies after a discard without `--final`.
-pub(crate) const LATER_COPY: &str = "A later copy can still be applied. If the event has made a call that may have been carried out, every copy is quarantined instead.";
+pub(crate) const LATER_COPY: &str = "A later copy can still be applied. If the event has made a call that may have \
+                                     been carried out, every copy is quarantined instead.";
 
 pub(super) fn not_in_quarantine(system: &System, event: &str) -> Failure {
     let trace = Suggest::Trace.of(event, &system.scope);
