@@ -1,6 +1,8 @@
 """The part of `make check-repairs` that follows "Apply a saved body" of the runbook, with the operator's role."""
 
+import hashlib
 import json
+import re
 import shlex
 import unittest
 import uuid
@@ -13,12 +15,19 @@ from tests.services import build, denials, replaced
 from tests.shop import BLOCKED, Shop
 
 
+def group_of(saved):
+    """Returns the original message group as the runbook says."""
+    event = json.loads(saved["body"])
+    entity = f"{event['aggregatetype']}#{event['subject']}"
+    return entity if re.fullmatch("[!-~]{1,128}", entity) else hashlib.sha256(entity.encode()).hexdigest()
+
+
 def send(shop, saved):
     """Sends a saved message as the runbook says."""
-    sqs, event = shop.operator_client("sqs"), json.loads(saved["body"])
+    sqs = shop.operator_client("sqs")
     queue = sqs.get_queue_url(QueueName=saved["received_from"].rpartition(":")[2])["QueueUrl"]
     attributes = {name: {"DataType": each["data_type"], "StringValue": each["value"]} for name, each in saved["message_attributes"].items()}
-    fifo = {"MessageGroupId": f"{event['aggregatetype']}#{event['subject']}", "MessageDeduplicationId": uuid.uuid4().hex}
+    fifo = {"MessageGroupId": group_of(saved), "MessageDeduplicationId": uuid.uuid4().hex}
     sqs.send_message(QueueUrl=queue, MessageBody=saved["body"], MessageAttributes=attributes, **(fifo if queue.endswith(".fifo") else {}))
 
 
@@ -36,13 +45,14 @@ class SavedBody(unittest.TestCase):
         self.assertEqual(shop.oncebox(*discard).returncode, 0)
         return saved
 
-    def apply_twice(self, name, is_fifo):
+    def apply_twice(self, name, is_fifo, entity="o-1"):
         shop = Shop(self.emulator, name, is_fifo)
         shop.set_blocked_account(balance_cents={"S": "blocked"})
-        event, order = shop.emit("o-1", BLOCKED)
+        event, order = shop.emit(entity, BLOCKED)
         shop.expect_in_quarantine(1)
-        self.assertEqual(shop.quarantined()[0].get("message_group"), "Order#o-1" if is_fifo else None)
+        group = shop.quarantined()[0].get("message_group")
         saved = self.save_and_discard(shop, event)
+        self.assertEqual(group, group_of(saved) if is_fifo else None)
         for field in ("body", "message_attributes", "received_from", "DataType", "StringValue"):
             self.assertIn(f"`{field}`", manual.section("Apply a saved body"))
 
@@ -60,3 +70,9 @@ class SavedBody(unittest.TestCase):
 
     def test_a_body_that_is_sent_twice_to_a_fifo_queue_is_applied_once(self):
         self.apply_twice("fifo", is_fifo=True)
+
+    def test_an_entity_that_is_no_valid_group_is_sent_with_its_hash(self):
+        self.assertIn("SHA-256", manual.section("Apply a saved body"))
+        for name, entity in {"space": "o 1", "umlaut": "Müller", "long": "o" * (129 - len("Order#"))}.items():
+            with self.subTest(name):
+                self.apply_twice(name, is_fifo=True, entity=entity)
