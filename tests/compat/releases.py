@@ -18,6 +18,7 @@ ALL = (
     "6acf5c89",
     "acd8a9ff",
     "07b630b9",
+    "66841718",
 )
 
 # The first release has another layout, and test_first.py is its own check.
