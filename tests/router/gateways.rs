@@ -61,6 +61,25 @@ fn the_stage_and_the_base_path_are_not_part_of_a_route() {
 }
 
 #[test]
+fn the_name_of_the_default_stage_stays_in_the_path_that_the_gateway_has_matched() {
+    for path in ["/$default/admin", "/$default/", "/$default"] {
+        let format_2 = [HttpRequest::get(path), HttpRequest::get(path).function_url()].map(|request| json!(request));
+        let format_1 = ["$default", "/{proxy+}"].map(|resource| {
+            let mut event = json!(HttpRequest::get(path).rest_api());
+            (event["version"], event["requestContext"]["stage"]) = (json!("1.0"), json!("$default"));
+            (event["resource"], event["pathParameters"]) = (json!(resource), json!({ "proxy": path[1..] }));
+            event
+        });
+        for event in format_1.into_iter().chain(format_2) {
+            let protected = Router::new().route("/admin", get("secret")).route("/", get("secret"));
+            with_routes(protected.fallback(async |uri: Uri| uri.path().to_owned()))
+                .when_invoked(event.clone())
+                .then_returned(|response| assert_eq!(response.as_ref().unwrap()["body"], path, "{event}"));
+        }
+    }
+}
+
+#[test]
 fn events_that_emulators_and_people_write_are_understood() {
     let mut loose = json!(HttpRequest::get("/users/x?q=a b"));
     (loose["rawPath"], loose["pathParameters"]) = (json!("/users/a%40b"), json!({ "name": "a@b" }));

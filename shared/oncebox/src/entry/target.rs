@@ -87,10 +87,12 @@ pub(super) fn encoded_path(event: &Value) -> String {
     format!("/{}", utf8_percent_encode(path, if is_decoded { DECODED_PATH } else { PATH }))
 }
 
-/// Removes the base path of a custom domain, which only format 1.0 has, or the stage of an HTTP API.
+/// Removes the base path of a custom domain, which only format 1.0 has, or the named stage of an HTTP API.
 fn route_path<'a>(event: &Value, path: &'a str) -> &'a str {
     let in_stage = || {
-        let rest = path.strip_prefix('/')?.strip_prefix(event.pointer("/requestContext/stage")?.as_str()?)?;
+        // The gateway never adds `$default`. If a client has sent it, the gateway has chosen route and authorizer with it.
+        let stage = event.pointer("/requestContext/stage")?.as_str().filter(|stage| *stage != "$default")?;
+        let rest = path.strip_prefix('/')?.strip_prefix(stage)?;
         if rest.is_empty() { Some("/") } else { rest.starts_with('/').then_some(rest) }
     };
     in_base_path(event, path).or_else(|| in_stage().filter(|_| is_from_http_api(event))).unwrap_or(path)
