@@ -1,6 +1,7 @@
 //! The producer's transaction, with lost responses and errors.
 
 use std::future;
+use std::pin::pin;
 use std::time::Duration;
 
 use aws_sdk_dynamodb::types::{Put, Update};
@@ -74,6 +75,30 @@ fn a_retry_after_the_relay_deleted_the_row_changes_nothing() {
         .then_returned(|result| assert_eq!(result.as_ref().unwrap().event_ids.len(), 1))
         .then_item("accounts", ["a"], |account| assert_eq!(account["balance"], number(1)))
         .then_no_item("outbox", ["Account#a", "01a3185c-5000-7000-8000-000000000001"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_process_that_stalls_after_a_lost_response_sends_no_token_that_dynamodb_has_forgotten() {
+    let with_timer = transaction().schedule("reminder", Duration::from_secs(3600), paid());
+    for transaction in [transaction(), with_timer] {
+        let memory = MemoryStore::new().table("accounts", ["id"]).table("timers", ["pk", "sk"]);
+        let store = ScriptedStore::new(memory.clone());
+        store.on(Operation::Transact, Fault::ResponseLost);
+        let outbox = Outbox::new(database(store.clone()), "outbox", "/test").timers("timers");
+
+        let mut commit = pin!(outbox.commit(transaction));
+        while memory.items("outbox").is_empty() {
+            assert!(futures::poll!(&mut commit).is_pending());
+        }
+        // Meanwhile, the relay publishes the event and deletes its row.
+        let row = memory.items("outbox").remove(0);
+        memory.delete_batch("outbox", vec![item(["pk", "sk"].map(|key| (key, row[key].clone())))]).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(11 * 60)).await;
+
+        let result = commit.await;
+        assert_eq!((&memory.items("accounts")[0]["balance"], store.calls().len()), (&number(1), 1));
+        assert!(matches!(result, Err(CommitError::OutcomeUnknown { .. })), "{result:?}");
+    }
 }
 
 #[test]

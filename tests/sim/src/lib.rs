@@ -10,6 +10,7 @@
 //! * `deployments` changes the handlers and the tables while the system runs.
 //! * `restores` puts the tables of a service back to an earlier moment, and follows the documented steps.
 //! * `discards` discards events finally while their copies arrive.
+//! * `stalls` stops producers for minutes in the middle of a commit.
 //! * `timers` schedules, cancels and fires timers, whose index is `due_index`.
 //! * `audit` compares the committed orders with the effects, and `timer_audit` checks the timers. Neither uses the library.
 //! * `oracle` compares generated handlers without conditions with a plain loop.
@@ -51,6 +52,7 @@ mod run;
 mod shrink;
 mod sns;
 mod sqs;
+mod stalls;
 mod streams;
 mod timer_audit;
 mod timers;

@@ -14,7 +14,7 @@ use crate::mutants::Mutant;
 use crate::plan::Plan;
 use crate::topology::Subscriber;
 use crate::world::World;
-use crate::{deployments, functions, lambda, producer, requests, restores, streams, timers};
+use crate::{deployments, functions, lambda, producer, requests, restores, stalls, streams, timers};
 
 /// How long everything can take after the last fault.
 const MAX_RECOVERY: u64 = 30 * 60;
@@ -96,6 +96,9 @@ fn simulate(plan: &Plan, mutant: Option<Mutant>, keeps_journal: bool) -> Report 
         report.final_discards = discards.succeeded;
         report.findings.extend(discards.findings);
         report.journal.extend(discards.journal);
+    }
+    if mutant.is_none() && !plan.is_measured() {
+        report.findings.extend(in_virtual_time(plan.seed, stalls::simulate(plan)));
     }
     report
 }

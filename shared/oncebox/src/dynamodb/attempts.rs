@@ -198,8 +198,12 @@ impl<'a> Attempts<'a> {
         if is_lasting || self.sent - self.in_progress >= limit || needed >= self.deadline.remaining(self.clock.now()) {
             return Err(FailedWrite { error, may_be_ours });
         }
-        self.unknown = may_be_ours.then_some(error);
         tokio::time::sleep(wait).await;
+        // The process can have stalled until DynamoDB has forgotten the token.
+        if may_be_ours && self.deadline.remaining(self.clock.now()).is_zero() {
+            return Err(FailedWrite { error, may_be_ours });
+        }
+        self.unknown = may_be_ours.then_some(error);
         Ok(())
     }
 }
