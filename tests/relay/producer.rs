@@ -155,6 +155,14 @@ fn errors_say_whether_a_retry_can_help() {
 }
 
 #[test]
+fn an_empty_transaction_succeeds_without_a_request() {
+    let scenario = given()
+        .when_called(async |outbox| outbox.commit(Transaction::new()).await)
+        .then_returned(|result| assert!(result.as_ref().unwrap().event_ids.is_empty()));
+    assert!(scenario.kit().store().calls().is_empty());
+}
+
+#[test]
 fn a_transaction_that_exceeds_a_limit_is_not_sent() {
     let large = |bytes| Paid { account: "x".repeat(bytes) };
     let item = Put::builder().table_name("accounts").item("id", text("b")).item("blob", text("x".repeat(410_000)));

@@ -263,13 +263,16 @@ impl Outbox {
         table.parse(item)
     }
 
-    /// Commits all of `transaction` or nothing.
+    /// Commits all of `transaction` or nothing. An empty transaction succeeds without a request.
     ///
     /// Conflicts, throttling and lost responses are retried, without applying the transaction twice.
     ///
     /// # Errors
     /// Every variant of [`CommitError`] except `OutcomeUnknown` means that nothing was written.
     pub async fn commit(&self, transaction: Transaction) -> Result<Committed, CommitError> {
+        if transaction.is_empty() {
+            return Ok(Committed { event_ids: Vec::new() });
+        }
         match self.database.reporting(self.commit_seen(transaction, &Seen::default())).await? {
             CommitOutcome::Committed(committed) => Ok(committed),
             CommitOutcome::Repeated(repeated) => Err(repeated.into()),
@@ -330,9 +333,6 @@ impl Outbox {
             actions.push(self.restore_spans.marked(request.put(inbox, self.database.now())?));
         }
 
-        if actions.is_empty() {
-            return Err("the transaction is empty".to_owned());
-        }
         check_size(&actions)?;
         // Guards come last, because they get only the space that is left.
         Intent::add_guards(&mut intents, &mut actions, 0);
