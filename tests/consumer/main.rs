@@ -46,6 +46,7 @@ mod repairs;
 mod reports;
 mod restores;
 mod retry_delay;
+mod runtime_log;
 mod service;
 mod several_events;
 mod shared_items;

@@ -83,6 +83,7 @@ where
     Fut: Future<Output = Result<T, InvocationError>>,
     T: serde::Serialize,
 {
+    use futures::TryFutureExt;
     use lambda_runtime::tower::util::MapRequestLayer;
     use lambda_runtime::{LambdaInvocation, Runtime, layers};
 
@@ -96,7 +97,8 @@ where
         }
         invocation
     });
-    let service = service_fn(|event: LambdaEvent<()>| handle(text.take(), event.context));
+    // The runtime logs an error before it converts it, and only the converted one has the stable type.
+    let service = service_fn(|event: LambdaEvent<()>| handle(text.take(), event.context).err_into::<Diagnostic>());
     Runtime::new(service).layer(take_text).layer(layers::TracingLayer::new()).run().await
 }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use aws_lambda_events::event::sqs::SqsBatchResponse;
 use futures::future::BoxFuture;
-use lambda_runtime::{LambdaEvent, Service};
+use lambda_runtime::tower::ServiceExt;
+use lambda_runtime::{Diagnostic, LambdaEvent, Service};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -25,7 +26,7 @@ type Flush = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 /// # Errors
 /// Returns an error if the Lambda runtime API fails.
 pub async fn serve<S: Clone + Send + Sync + 'static>(consumer: Consumer<S>) -> Result<(), lambda_runtime::Error> {
-    lambda_runtime::run(consumer.into_service()).await
+    lambda_runtime::run(consumer.into_service().map_err(Diagnostic::from)).await
 }
 
 impl<S: Clone + Send + Sync + 'static> Consumer<S> {
