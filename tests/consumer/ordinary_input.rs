@@ -177,3 +177,17 @@ async fn a_copy_is_a_duplicate_after_a_handler_changes_between_string_and_struct
         }
     }
 }
+
+#[test]
+fn a_negative_zero_is_the_integer_zero_but_another_id() {
+    async fn read(event: Message<(i64, u8, String)>) -> anyhow::Result<Effects> {
+        assert_eq!(*event, (0, 0, "-0".to_owned()));
+        Ok(Effects::new())
+    }
+    let with = |zero| SqsMessage::json("Sum", &format!(r#"[{zero}, {zero}, "-0"]"#));
+    given()
+        .consumer(|kit| builder(kit).on_type("Sum", read).build())
+        .when_batch([with("-0.0").id("1"), with("0").id("1"), with("-0"), with("-0E3"), with("-0.1")])
+        .then_verdicts(["applied", "duplicate", "applied", "applied", "malformed"]);
+    assert_eq!(Envelope::parse(&event(&json!({"id": -0.0}))).unwrap().id, "-0");
+}

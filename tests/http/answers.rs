@@ -32,6 +32,13 @@ fn an_answer_is_read_like_an_event() {
 }
 
 #[test]
+fn a_negative_zero_loses_its_sign_only_for_an_integer() {
+    let response = Response::new(200, "[5.0, -0.0]");
+    assert!(response.json::<(i64, f64)>().unwrap().1.is_sign_negative());
+    assert_eq!(response.json::<(i64, i64)>().unwrap(), (5, 0));
+}
+
+#[test]
 fn a_float_stays_one_if_the_type_takes_it() {
     for body in ["[250.0]", "\u{feff}[250.0]"] {
         assert_eq!(Response::new(200, body).json::<Value>().unwrap(), json!([250.0]));

@@ -66,7 +66,7 @@ pub(super) fn parse_body<B: DeserializeOwned>(body: &[u8], content_type: &str) -
                 format!("it is not JSON: {error}")
             }));
         }
-        let text = lenient::with_integers(text);
+        let text = lenient::with_integers::<B>(text);
         serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_str(&text))
             .map_err(|error| invalid(&shortened(error.to_string())))
     })

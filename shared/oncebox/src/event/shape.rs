@@ -31,7 +31,7 @@ pub(crate) fn read<E: DeserializeOwned>(json: &str) -> Result<E, Mismatch> {
     if let Ok(data) = serde_json::from_str(json) {
         return Ok(data);
     }
-    let json = lenient::with_integers(json);
+    let json = lenient::with_integers::<E>(json);
     serde_json::from_str(&json).map_err(|error| Mismatch {
         line: error.line(),
         column: error.column(),
