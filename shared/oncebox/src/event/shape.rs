@@ -13,6 +13,7 @@ use serde_path_to_error::Segment;
 
 use super::{Envelope, Malformed, lenient};
 
+const DUPLICATE: &str = "duplicate field `";
 const MISSING: &str = "missing field `";
 /// How `serde_json` reports one half of a surrogate pair, which remains when a sender cuts UTF-16 text.
 const HALF_A_CHARACTER: [&str; 2] = ["unexpected end of hex escape", "lone leading surrogate"];
@@ -86,7 +87,7 @@ fn describe<'a, E: DeserializeOwned>(data: &str, reader: impl serde_json::de::Re
     if message.starts_with("invalid type: string") && expectation(&message).as_deref() == Some("a borrowed string") {
         return Some(format!("{} has a deserializer that borrows a &str, but must take a String", place::<E>(&path)));
     }
-    if let Some(field) = named_field("duplicate field `") {
+    if let Some(field) = named_field(DUPLICATE) {
         return Some(format!("{} has `{field}` twice", place::<E>(&path)));
     }
     if let Some(field) = named_field(MISSING) {
@@ -177,10 +178,10 @@ fn is_object(expected: &str) -> bool {
 /// Writes the path, with `*` for every name that is not a field of a struct.
 fn place<E: DeserializeOwned>(path: &[Segment]) -> String {
     let names = path.iter().enumerate().map(|(depth, segment)| {
-        let parent = || path.get(..depth).and_then(expected_at::<E>).unwrap_or_default();
+        let parent = path.get(..depth).unwrap_or_default();
         match segment {
             Segment::Seq { index } => format!("[{index}]"),
-            Segment::Map { key } if parent().starts_with("struct ") => format!(".{key}"),
+            Segment::Map { key } if is_field::<E>(parent, key) => format!(".{key}"),
             _ => ".*".to_owned(),
         }
     });
@@ -188,6 +189,23 @@ fn place<E: DeserializeOwned>(path: &[Segment]) -> String {
         "" => "it".to_owned(),
         name => format!("the field `{name}`"),
     }
+}
+
+/// Returns whether the type at `parent` is a struct that declares `key`. With a flattened map, a struct takes other keys too.
+///
+/// It sends the key twice. For a field, the struct refuses the first value at once, or else the second key.
+fn is_field<E: DeserializeOwned>(parent: &[Segment], key: &str) -> bool {
+    if !expected_at::<E>(parent).is_some_and(|kind| kind.starts_with("struct ")) {
+        return false;
+    }
+    let twice = format!("{{{0}:true,{0}:true}}", json!(key));
+    let document = parent.iter().rfold(twice, |inner, segment| match segment {
+        Segment::Map { key } | Segment::Enum { variant: key } => format!("{{{}:{inner}}}", json!(key)),
+        _ => format!("[{inner}]"),
+    });
+    serde_path_to_error::deserialize::<_, E>(&mut serde_json::Deserializer::from_str(&document)).is_err_and(|error| {
+        error.path().iter().len() > parent.len() || error.inner().to_string().starts_with(DUPLICATE)
+    })
 }
 
 /// Returns what `E` expects at `path`. Hardly any type accepts both a boolean and a number.
@@ -268,6 +286,30 @@ mod tests {
             (&nested, "it has more than 127 levels of nesting"),
         ] {
             assert_eq!(explain::<Order>(data).as_deref(), Some(expected));
+        }
+    }
+
+    #[test]
+    fn the_key_of_a_flattened_map_is_hidden_if_its_value_cannot_be_parsed() {
+        #[derive(Deserialize)]
+        struct Shares {
+            name: Option<String>,
+            any: Option<Value>,
+            inner: Option<Vec<Self>>,
+            #[serde(flatten)]
+            by_mail: HashMap<String, Order>,
+        }
+        for (data, place) in [
+            (r#"{"SECRET":?}"#, "*"),
+            (r#"{"SECRET":{"SECRET":?}}"#, "*.*"),
+            (r#"{"inner":[{},{"SECRET\"":?}]}"#, "inner[1].*"),
+            (r#"{"inner":[{"name":?}]}"#, "inner[0].name"),
+            (r#"{"any":{"SECRET":?}}"#, "any.*"),
+        ] {
+            for value in [r#""\ud83d""#, "1e999"] {
+                let found = explain::<Shares>(&data.replace('?', value)).unwrap();
+                assert!(found.starts_with(&format!("the field `{place}` ")) && !found.contains("SECRET"), "{found}");
+            }
         }
     }
 
