@@ -287,6 +287,23 @@ async fn an_event_that_does_not_fit_a_producer_is_explained_without_payload() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_producer_reads_its_event_as_a_consumer_does() {
+    let cents = async |event: Credited, _: Outbox, ()| Ok::<_, Error>(event.cents);
+    let invoke = producer(parts(&[&OUTBOX, &[("EVENT_SOURCE", "/bank")]]).0, |env| env.producer((), cents)).await;
+    for (written, read) in [("1250.0", 1250), ("1.25E3", 1250), ("-0.0", 0)] {
+        assert_eq!(invoke(&format!(r#"{{"account_id": "a", "cents": {written}}}"#)).await.unwrap(), read);
+    }
+    for (event, reason, field) in [
+        (r#"{"cents": null}"#, "shape", ": the field `cents` must be i64"),
+        (r#"{"cents": 12.5}"#, "shape", ": the field `cents` must be i64"),
+        (r#"{"cents": 1.0}"#, "missing field `account_id`", ": it has no `account_id`, which must be a string"),
+    ] {
+        let error = invoke(event).await.unwrap_err().to_string();
+        assert!(error.contains(reason) && error.ends_with(field), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_inbox_that_is_named_by_the_settings_and_again_in_the_code_is_opened_once() {
     let store = MemoryStore::new().table("old-inbox", ["pk", "sk"]);
     let settings = || reader(&[&TABLES, &OUTBOX, &[("EVENT_SOURCE", "/bank"), ("FORMAT_1_INBOX_TABLE", "old-inbox")]]);

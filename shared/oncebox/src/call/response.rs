@@ -167,9 +167,9 @@ fn parse_leniently<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     // An error of syntax quotes nothing.
     serde_json::from_str::<IgnoredAny>(text).map_err(|error| format!("is not JSON: {error}"))?;
 
-    shape::read(text).map_err(|Mismatch { line, column, cause }| {
+    shape::read(text).map_err(|Mismatch { error, cause }| {
         let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
-        format!("does not have the expected shape (line {line}, column {column}){cause}")
+        format!("does not have the expected shape (line {}, column {}){cause}", error.line(), error.column())
     })
 }
 

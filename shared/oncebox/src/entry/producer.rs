@@ -1,5 +1,6 @@
 //! A handler of any Lambda event, with an outbox.
 
+use std::any::type_name;
 use std::sync::Arc;
 
 use futures::FutureExt;
@@ -10,6 +11,7 @@ use serde::de::DeserializeOwned;
 use super::function::{Invoke, function};
 use super::{Env, Function};
 use crate::dynamodb::Database;
+use crate::event::shape::{self, Mismatch};
 use crate::outbox::Outbox;
 use crate::telemetry::redacted_message;
 use crate::{Error, lambda};
@@ -72,10 +74,11 @@ impl Env {
     {
         let outbox = self.outbox();
         let invoke: Invoke = Arc::new(move |event| {
-            let response = serde_json::from_str(event).map(|event| handler(event, outbox.clone(), state.clone()));
+            let response = shape::read(event).map(|event| handler(event, outbox.clone(), state.clone()));
             Box::pin(async move {
-                let response = response.map_err(|error| {
-                    format!("the Lambda event does not fit {}: {}", std::any::type_name::<E>(), without_payload(&error))
+                let response = response.map_err(|Mismatch { error, cause }| {
+                    let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+                    format!("the Lambda event does not fit {}: {}{cause}", type_name::<E>(), without_payload(&error))
                 })?;
                 Ok(serde_json::to_value(response.await.map_err(Into::into)?)?)
             })

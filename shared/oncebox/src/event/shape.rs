@@ -22,8 +22,8 @@ const MAX_SEARCHED_BYTES: usize = 1 << 20;
 
 /// Where and why JSON does not fit a type.
 pub(crate) struct Mismatch {
-    pub(crate) line: usize,
-    pub(crate) column: usize,
+    /// Its message can quote the data.
+    pub(crate) error: serde_json::Error,
     pub(crate) cause: Option<String>,
 }
 
@@ -33,18 +33,14 @@ pub(crate) fn read<E: DeserializeOwned>(json: &str) -> Result<E, Mismatch> {
         return Ok(data);
     }
     let json = lenient::with_integers::<E>(json);
-    serde_json::from_str(&json).map_err(|error| Mismatch {
-        line: error.line(),
-        column: error.column(),
-        cause: explain::<E>(&json),
-    })
+    serde_json::from_str(&json).map_err(|error| Mismatch { error, cause: explain::<E>(&json) })
 }
 
 /// Parses the data of an event.
 pub(crate) fn parse<E: DeserializeOwned>(event: &Envelope) -> Result<E, Malformed> {
-    read(event.data.get()).map_err(|Mismatch { line, column, cause }| {
+    read(event.data.get()).map_err(|Mismatch { error, cause }| {
         let (event_type, version) = (event.event_type.clone(), event.schema_version);
-        let problem = Malformed::Data { event_type, version, line, column };
+        let problem = Malformed::Data { event_type, version, line: error.line(), column: error.column() };
         match cause {
             Some(cause) => Malformed::Explained(format!("{problem}: {cause}")),
             None => problem,
