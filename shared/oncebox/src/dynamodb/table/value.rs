@@ -13,6 +13,9 @@ use crate::dynamodb::structs::to_attribute;
 use crate::dynamodb::{Item, mismatch};
 use crate::event::inspect::{self, Unwritable};
 
+/// Far more bytes than any number of DynamoDB needs. Parsing takes quadratic time.
+const MAX_NUMBER_TEXT: usize = 1000;
+
 /// A value of an attribute or a key: anything that implements `Serialize`, or the SDK's `AttributeValue`.
 ///
 /// `M` is inferred. It keeps the implementations apart.
@@ -91,9 +94,14 @@ fn parse(text: &str) -> Result<BigDecimal, String> {
     if let Ok(integer) = text.parse::<i64>() {
         return Ok(integer.into());
     }
-    let not_a_number =
-        |_| "has a text that is not a number; write it like -1234.5, without spaces or a unit".to_owned();
-    storable(&text.parse().map_err(not_a_number)?)
+    if text.len() > MAX_NUMBER_TEXT {
+        return Err(format!(
+            "has a text of more than {MAX_NUMBER_TEXT} bytes for a number, but DynamoDB allows 38 digits; round the number"
+        ));
+    }
+    // `BigDecimal` accepts a sign after the point, and reads `.-8` as -0.08.
+    let number = text.parse().ok().filter(|_| !text.contains(".-") && !text.contains(".+"));
+    storable(&number.ok_or("has a text that is not a number; write it like -1234.5, without spaces or a unit")?)
 }
 
 /// Returns the shortest text of a number without an exponent, if DynamoDB can store it exactly.
