@@ -1,5 +1,6 @@
 //! The identity of an item, and whether two values are equal for DynamoDB.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -91,17 +92,19 @@ fn table_name(table: &str) -> &str {
 /// Compares as DynamoDB's `=` does: numbers by their value, and sets in any order. `None` is a missing attribute.
 pub(crate) fn is_equal(one: Option<&AttributeValue>, other: Option<&AttributeValue>) -> bool {
     use AttributeValue::{Bs, L, M, N, Ns, Ss};
-    fn same_set<T>(one: &[T], other: &[T], same: impl Fn(&T, &T) -> bool) -> bool {
-        one.len() == other.len() && one.iter().all(|member| other.iter().any(|found| same(member, found)))
+    fn same_set<'a, T, K: Ord>(one: &'a [T], other: &'a [T], key: impl Fn(&'a T) -> K) -> bool {
+        let members = |set: &'a [T]| BTreeSet::from_iter(set.iter().map(&key));
+        one.len() == other.len() && members(one) == members(other)
     }
-    let same_number =
-        |one: &String, other: &String| one == other || one.parse::<BigDecimal>().is_ok_and(|n| other.parse() == Ok(n));
+    fn number(text: &str) -> Result<BigDecimal, &str> {
+        text.parse().map_err(|_| text)
+    }
     match (one, other) {
         _ if one == other => true,
-        (Some(N(one)), Some(N(other))) => same_number(one, other),
-        (Some(Ns(one)), Some(Ns(other))) => same_set(one, other, same_number),
-        (Some(Ss(one)), Some(Ss(other))) => same_set(one, other, PartialEq::eq),
-        (Some(Bs(one)), Some(Bs(other))) => same_set(one, other, PartialEq::eq),
+        (Some(N(one)), Some(N(other))) => number(one) == number(other),
+        (Some(Ns(one)), Some(Ns(other))) => same_set(one, other, |text| number(text)),
+        (Some(Ss(one)), Some(Ss(other))) => same_set(one, other, String::as_str),
+        (Some(Bs(one)), Some(Bs(other))) => same_set(one, other, AsRef::<[u8]>::as_ref),
         (Some(L(one)), Some(L(other))) => {
             one.len() == other.len() && one.iter().zip(other).all(|(one, other)| is_equal(Some(one), Some(other)))
         }
