@@ -42,7 +42,7 @@ def outbox_row(event_type: str, aggregate_type: str, aggregate_id: str, sequence
         "pk": aggregate,
         "sk": {"S": event["id"]},
         "pending": aggregate,
-        "body": {"S": json.dumps(event)},
+        "body": {"S": json.dumps(event, allow_nan=False)},
         "route": {"S": aggregate_type},
         "event_type": {"S": event_type},
         "sequence": {"N": str(sequence)},
