@@ -12,6 +12,7 @@ use axum::Router;
 use axum::serve::ListenerExt;
 use oncebox::call::{AwsCallError, ClientCall, OnUnknown};
 use oncebox::dynamodb::{DynamoStore, Store, WriteError};
+use oncebox::http::Response;
 use oncebox::quarantine::Reason;
 use oncebox_testing::{ProviderResult, ScriptedTransport, aws_config, number, text};
 use oncebox_tests::RealTime;
@@ -113,6 +114,38 @@ async fn other_clients_make_the_same_attempts_in_the_kit_as_on_lambda() {
             service.write(config).await.unwrap_err();
             assert_eq!(aws.requests().len(), 3, "{service:?}");
         }
+    }
+}
+
+fn with_slow_responses(config: &SdkConfig) -> (SdkConfig, ScriptedTransport) {
+    let (config, aws) = with_lost_responses(config);
+    aws.always(|_| ProviderResult::Delayed(Duration::from_secs(6), Response::new(200, "{}")));
+    (config, aws)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_request_is_sent_once_with_an_own_configuration_or_a_longer_attempt_timeout() {
+    let (ours, timeouts, long) = (oncebox::aws::config().await, TimeoutConfig::builder, Duration::from_secs(30));
+    for (name, config, own, expected) in [
+        ("own configuration", &latest().load().await, timeouts(), 1),
+        ("longer attempts", &ours, timeouts().operation_attempt_timeout(long), 1),
+        ("other timeouts", &ours, timeouts().operation_timeout(long).read_timeout(long), 3),
+        ("unchanged", &ours, timeouts(), 3),
+    ] {
+        let (config, aws) = with_slow_responses(config);
+        let config = aws_sdk_dynamodb::config::Builder::from(&config).timeout_config(own.build()).build();
+        let result = aws_sdk_dynamodb::Client::from_conf(config).update_item().table_name("points").send().await;
+        assert_eq!((aws.requests().len(), result.is_ok()), (expected, expected == 1), "{name}");
+    }
+}
+
+#[test]
+fn a_slow_call_is_one_request_with_every_configuration() {
+    for (name, config) in tokio::runtime::Runtime::new().unwrap().block_on(configurations()) {
+        let (config, aws) = with_slow_responses(&config);
+        let call = move || ClientCall::aws("aws", &config, OnUnknown::Quarantine, |own| Service::DynamoDb.write(own));
+        given(call).when(&paid()).then_applied();
+        assert_eq!(aws.requests().len(), 1, "{name}");
     }
 }
 

@@ -28,9 +28,15 @@ mod http;
 
 /// Loads the AWS configuration from the environment, including `AWS_ENDPOINT_URL`.
 ///
-/// A request that takes longer than 5 s is aborted and, if that is safe, retried, because a dead connection must not
-/// use up the invocation. The SDK's protection against stalled streams is disabled, so enable it for a client that
-/// streams, such as one for S3. A connection is not used again after 50 idle seconds.
+/// This configuration is for oncebox's clients, and your other clients can keep theirs. It aborts an attempt after 5 s,
+/// because a dead connection must not use up the invocation.
+///
+/// **A client that you build from it repeats any request after those 5 s, even a write**, and makes three attempts in all.
+/// For slower requests, give the client a longer `operation_attempt_timeout`. Its other timeouts do not replace that one.
+/// `ClientCall::aws` is not affected, and sends one request.
+///
+/// The SDK's protection against stalled streams is disabled, so enable it for a client that streams, such as one for S3.
+/// A connection is not used again after 50 idle seconds.
 ///
 /// The SDK's behaviour version is `v2026_01_12`, so a newer SDK keeps the same retries and timeouts.
 pub async fn config() -> SdkConfig {
