@@ -121,6 +121,21 @@ mod extensions {
     }
 }
 
+mod fair_queues {
+    use oncebox::prelude::*;
+
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct OrderPlaced {
+        order_id: String,
+        account_id: String,
+    }
+    oncebox::event!(OrderPlaced = "OrderPlaced", aggregate "Order", id order_id);
+
+    fn in_fair_group(transaction: Transaction, order: OrderPlaced) -> Transaction {
+        transaction.emit(Emit::new(&order).extension("fairgroup", &order.account_id))
+    }
+}
+
 mod troubleshooting {
     pub fn allow(env: &oncebox::Env) {
         env.allow_mistake("body-cut");

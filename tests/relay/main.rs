@@ -3,6 +3,7 @@
 mod aws_clients;
 mod direct;
 mod extensions;
+mod fair_groups;
 mod fixture;
 mod kept_rows;
 mod load;

@@ -46,8 +46,8 @@ export interface RouteSettings {
    */
   readonly maxBytes?: number;
   /**
-   * Whether the aggregate is the message group of a standard queue or topic, which makes the queue a fair queue. That protects
-   * other aggregates from a busy one, but not other tenants from a tenant with many aggregates.
+   * Whether a standard queue or topic gets a message group, which makes the queue a fair queue. The group is the event's
+   * extension `fairgroup`, or else its aggregate.
    * @default false
    */
   readonly fair?: boolean;

@@ -75,7 +75,8 @@ pub(crate) fn topic(route: &str) -> Topic {
 
 pub(crate) fn routes(world: &World) -> Routes {
     let [orders, billed, ledger, mails] = Topic::ALL.map(Topic::arn);
-    let account = if world.plan.has_mail_topic { vec![orders, mails] } else { vec![orders] };
+    let [orders, ledger] = [orders, ledger].map(|topic| serde_json::json!({"to": topic, "fair": world.has_tenants()}));
+    let account = if world.plan.has_mail_topic { vec![orders, mails.into()] } else { vec![orders] };
     let shop = queue_url(world, Subscriber::Shop).address().to_owned();
     let routes = serde_json::json!({"Account": account, "Billing": [billed], "Ledger": [ledger], "Shop": [shop]});
     routes.to_string().parse().unwrap()

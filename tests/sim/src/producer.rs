@@ -108,16 +108,17 @@ impl Order {
     /// Returns the order's transaction, which can also change a timer.
     pub(crate) fn with_timer(&self, world: &World) -> Transaction {
         let command = world.has_timers().then(|| Command::draw(world, Sender::Api, world.version(), &self.fact));
-        command.into_iter().flatten().fold(self.transaction(), Command::add_to_transaction)
+        command.into_iter().flatten().fold(self.transaction(world), Command::add_to_transaction)
     }
 
-    fn transaction(&self) -> Transaction {
+    fn transaction(&self, world: &World) -> Transaction {
         let account = item([("id", text(&self.fact.account)), ("cents", number(self.fact.cents))]);
         let account = Put::builder().table_name("accounts").set_item(Some(account)).build().unwrap();
         let mut transaction = Transaction::new().put(self.put()).put(account);
         for (topic, sequence, fact) in self.events() {
             let event =
                 if topic == Topic::Orders { Emit::new(&OrderPlaced(fact)) } else { Emit::new(&BalanceMoved(fact)) };
+            let event = if world.has_tenants() { event.extension("fairgroup", &self.fact.account) } else { event };
             transaction = transaction.emit(event.sequence(sequence));
         }
         transaction

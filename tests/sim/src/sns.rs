@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
+use oncebox::event::Envelope;
 use oncebox::outbox::Destination;
 use oncebox::relay::{OutboundMessage, PublishError, Publisher};
 
@@ -33,12 +34,16 @@ impl Publisher for Topics {
         messages: &'a [OutboundMessage],
     ) -> BoxFuture<'a, Vec<Result<(), PublishError>>> {
         let address = destination.address();
+        let topic = Topic::ALL.into_iter().find(|topic| topic.arn() == address);
+        if let Some(topic) = topic.filter(|_| self.0.has_tenants()) {
+            messages.iter().for_each(|message| check_group(topic, message));
+        }
         let messages = messages.iter().map(|message| Outgoing {
             body: message.body.as_str().into(),
             group_id: message.group_id.clone(),
             deduplication_id: message.deduplication_id.clone(),
         });
-        if let Some(topic) = Topic::ALL.into_iter().find(|topic| topic.arn() == address) {
+        if let Some(topic) = topic {
             return Box::pin(publish(&self.0, topic, messages.collect()));
         }
         // Messages from quarantine go directly to the queue.
@@ -47,6 +52,14 @@ impl Publisher for Topics {
         let send = |sent: Outgoing| queue.send(&sent.body, &sent.group_id, &sent.deduplication_id, self.0.now());
         Box::pin(ready(messages.map(send).map(Ok).collect()))
     }
+}
+
+/// Checks that only the fair standard topic groups by tenant, whoever has published the message.
+fn check_group(topic: Topic, message: &OutboundMessage) {
+    let event = Envelope::parse(&message.body).unwrap();
+    let aggregate = format!("{}#{}", event.aggregate_type, event.aggregate_id);
+    let tenant = event.extensions.get("fairgroup").filter(|_| topic == Topic::Orders);
+    assert_eq!(message.group_id, tenant.unwrap_or(&aggregate), "the message group at {topic:?}");
 }
 
 /// Sends a request, which arrives even if the sender stops waiting.

@@ -158,6 +158,11 @@ impl World {
         !self.plan.is_measured() && self.mutant.is_none() && self.plan.seed % 4 != 3
     }
 
+    /// Returns whether the topics of orders and ledger are `fair`, and the producer names a tenant.
+    pub(crate) fn has_tenants(&self) -> bool {
+        !self.plan.is_measured() && self.mutant.is_none() && self.plan.seed % 5 < 3
+    }
+
     /// Returns whether orders also schedule and cancel timers.
     pub(crate) fn has_timers(&self) -> bool {
         !self.plan.is_measured() && self.mutant.is_none_or(Mutant::concerns_timers)

@@ -91,6 +91,8 @@ impl Emit {
     /// The commit fails unless the name consists of lower-case letters and digits.
     /// It can have 256 of them, and cannot be a field of the envelope, such as `id`.
     ///
+    /// The extension `fairgroup` is the event's message group at a standard destination with `"fair": true`.
+    ///
     /// An emitted event does not inherit these extensions, so set them yourself if it needs them:
     /// * Extensions with an empty value, or with an invalid name such as `tenantId`. If a decoder has such a name and
     ///   the consumer has an outbox, the consumer logs a warning.

@@ -18,6 +18,8 @@ use crate::json::{self, Text};
 
 /// The extension that lists, separated by commas, which others are message attributes.
 const ATTRIBUTE_LIST: &str = "messageattributes";
+/// The extension with the message group for a standard destination that is `fair`.
+const FAIR_GROUP: &str = "fairgroup";
 /// SQS allows 10 message attributes, of which oncebox uses two. SNS drops a raw delivery that has more.
 pub(crate) const MAX_ATTRIBUTES: usize = 8;
 /// Characters in the name of a message attribute of SNS and SQS.
@@ -110,6 +112,10 @@ impl Extensions {
         self.iter().filter(move |(name, _)| listed.contains(name))
     }
 
+    pub(crate) fn fair_group(&self) -> Option<&str> {
+        self.get(FAIR_GROUP).filter(|group| !group.is_empty())
+    }
+
     /// Sets an extension.
     pub fn insert(&mut self, name: impl Into<String>, value: impl Into<String>) {
         self.0.insert(name.into(), value.into());
@@ -132,9 +138,9 @@ impl Extensions {
         self.insert(ATTRIBUTE_LIST, list);
     }
 
-    /// Reads the extensions only if the event can have message attributes, so that the relay need not parse the others.
-    pub(crate) fn read_for_attributes(event: &str) -> Self {
-        if !event.contains(ATTRIBUTE_LIST) {
+    /// Reads the extensions only if the event can have message attributes or a fair group, so that the relay need not parse the others.
+    pub(crate) fn read_for_publishing(event: &str) -> Self {
+        if !event.contains(ATTRIBUTE_LIST) && !event.contains(FAIR_GROUP) {
             return Self::default();
         }
         serde_json::from_str(without_bom(event)).map(|Extended(IgnoredAny, extensions)| extensions).unwrap_or_default()

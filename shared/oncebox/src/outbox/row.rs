@@ -69,7 +69,7 @@ pub(crate) struct Row {
     pub(crate) is_direct: bool,
     /// For how many days that producer keeps the row, or 0 if it deletes it.
     pub(crate) keep_days: u16,
-    /// The extensions in the body, if some of them are message attributes.
+    /// The extensions in the body, if they include a message attribute or a fair group.
     pub(crate) extensions: Extensions,
 }
 
@@ -130,7 +130,7 @@ impl Row {
             stream_position: optional(names::STREAM_POSITION),
             is_direct: attributes.string(names::PUBLISHER).is_some(),
             keep_days: attributes.number(names::KEEP_DAYS).unwrap_or_default(),
-            extensions: Extensions::read_for_attributes(&attributes.string(names::BODY).unwrap_or_default()),
+            extensions: Extensions::read_for_publishing(&attributes.string(names::BODY).unwrap_or_default()),
         })
     }
 

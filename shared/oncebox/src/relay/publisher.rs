@@ -40,7 +40,8 @@ pub struct OutboundMessage {
     pub original_attributes: Option<MessageAttributes>,
     /// The event id.
     pub event_id: String,
-    /// The FIFO message group: the aggregate, or the group that a redriven message had before.
+    /// The message group. It is the aggregate, unless a fair standard destination gets an event with the extension
+    /// `fairgroup`. A redriven message has the group that it had before.
     pub group_id: String,
     /// The FIFO deduplication id: a hash of the body and, in a replay, the id of the replay.
     pub deduplication_id: String,

@@ -40,7 +40,7 @@ pub(crate) struct Sender {
     pub(super) publisher: Arc<dyn Publisher>,
     /// The id of a replay, which FIFO destinations need to accept a message again.
     pub(super) replay_id: Option<String>,
-    /// The message group of a redriven message (default: the aggregate).
+    /// The message group of a redriven message (default: that of the row).
     pub(super) message_group: Option<String>,
     /// The message attributes of a redriven message (default: those of the row).
     pub(super) original_attributes: Option<MessageAttributes>,
@@ -253,12 +253,13 @@ impl Sending<'_> {
         // Built here, so that only the requests in flight hold a second copy of the bodies.
         let (replay_id, group) = (self.sender.replay_id.as_deref(), self.sender.message_group.as_deref());
         let needs_id = self.sender.publisher.needs_deduplication_id(self.destination);
-        let message = |row| OutboundMessage {
+        let is_fair = self.destination.has_groups() && !self.destination.is_fifo();
+        let message = |row: &Row| OutboundMessage {
             deduplication_id: if needs_id { deduplication_id(row, replay_id) } else { String::new() },
             original_attributes: self.sender.original_attributes.clone(),
-            ..OutboundMessage::new(row, group)
+            ..OutboundMessage::new(row, group.or_else(|| row.extensions.fair_group().filter(|_| is_fair)))
         };
-        let messages: Vec<_> = rows.iter().map(|(_, row)| message(*row)).collect();
+        let messages: Vec<_> = rows.iter().map(|(_, row)| message(row)).collect();
         let (publisher, destination) = (Arc::clone(&self.sender.publisher), self.destination.clone());
         let mut request = Box::pin(async move { publisher.publish(&destination, &messages).await });
         let response = tokio::select! {
