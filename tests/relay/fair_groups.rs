@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oncebox::consumer::{Consumer, Verdict};
-use oncebox::operations::{Replay, Selection};
+use oncebox::decode;
+use oncebox::operations::{Quarantine, Replay, Selection};
 use oncebox::outbox::Routes;
 use oncebox::prelude::*;
 use oncebox::relay::{Publisher, Relay, Sweeper};
@@ -14,7 +15,7 @@ use oncebox_tests::Paid;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::fixture::Fixture;
+use crate::fixture::{Fixture, entries};
 
 const QUEUES: &str = "https://sqs.eu-central-1.amazonaws.com/000000000000/";
 const TOPICS: &str = "arn:aws:sns:eu-central-1:000000000000:";
@@ -199,5 +200,37 @@ async fn another_language_sets_the_group_beside_the_data() {
         system.fixture.memory.put_item("outbox", row);
         system.fixture.deliver().await;
         system.assert_fair_group(group);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_edited_and_redriven_message_is_applied_with_the_group_of_its_arrival() {
+    for (name, group) in [("plain", Some("acme")), ("plain", None), ("fair", Some("acme")), ("fair", None)] {
+        let mut system = System::new();
+        let read = move |event: Message<Paid>| async move {
+            assert_eq!(event.extension("tenant"), group);
+            Ok::<_, HandlerError>(Effects::new())
+        };
+        let decoder = decode::json("/shop").id("/key").event_type("/kind");
+        let consumer =
+            Consumer::new("billing", system.fixture.database.clone()).inbox("inbox").quarantine("quarantine");
+        let consumer =
+            consumer.decode(decoder.extension("tenant", decode::sqs("MessageGroupId"))).on(read).build().unwrap();
+        system.deliver(&consumer, name, r#"{"key": "1", "kind": "Paid", "acount": "a"}"#, group).await;
+
+        let (quarantine, deadline) =
+            (Quarantine::new(system.fixture.database.clone(), "quarantine"), system.fixture.deadline(9));
+        let entry = entries(&quarantine).await.remove(0);
+        let mut edited = entry.message.clone();
+        edited.body = edited.body.replace("acount", "account");
+        quarantine.replace(&entry, &edited, deadline).await.unwrap();
+        let queue = routes().all().find(|one| one.address() == format!("{QUEUES}{name}")).unwrap().clone();
+        system.replay().redrive(&quarantine, &entries(&quarantine).await[0], &queue, deadline).await.unwrap();
+
+        let sent = system.sent().remove(0);
+        assert_eq!(sent.group.as_deref(), group);
+        for verdict in [Verdict::Applied, Verdict::Duplicate] {
+            assert_eq!(system.deliver(&consumer, name, &sent.body, sent.group.as_deref()).await, verdict);
+        }
     }
 }

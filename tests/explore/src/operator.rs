@@ -14,7 +14,7 @@ use oncebox::time::{Clock, Deadline};
 use oncebox_testing::{MemoryPublisher, item, number, text};
 
 use crate::code::CONSUMER;
-use crate::message::{Content, EVENTS, HANDLED, corrected, events_in, without};
+use crate::message::{Content, EVENTS, GROUP, HANDLED, corrected, events_in, without};
 use crate::network::Network;
 use crate::outside::Call;
 use crate::scenario::Scenario;
@@ -39,6 +39,7 @@ pub(crate) struct Tool<'a> {
     quarantine: Quarantine,
     calls: PendingCalls,
     replay: Replay,
+    publisher: MemoryPublisher,
     queue: Destination,
     deadline: Deadline,
 }
@@ -66,6 +67,7 @@ impl<'a> Tool<'a> {
             quarantine: Quarantine::new(database.clone(), QUARANTINE),
             calls: PendingCalls::new(database.clone(), PENDING_CALLS),
             replay: Replay::new(database, Arc::new(publisher.clone()), OUTBOX, routes),
+            publisher: publisher.clone(),
             queue: url.parse().unwrap(),
             deadline,
         }
@@ -136,7 +138,10 @@ impl<'a> Tool<'a> {
     }
 
     async fn redrive(&self, entry: &Entry) -> Result<()> {
-        self.replay.redrive(&self.quarantine, entry, &self.queue, self.deadline).await.map_err(refusal)
+        self.replay.redrive(&self.quarantine, entry, &self.queue, self.deadline).await.map_err(refusal)?;
+        let (queue, sent) = self.publisher.accepted().pop().unwrap();
+        assert!(queue.has_groups() && sent.group_id == GROUP, "a redrive has lost the message group");
+        Ok(())
     }
 
     async fn discard(&self, entry: &Entry, call: Option<PendingCall>) -> Result<()> {

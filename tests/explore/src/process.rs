@@ -14,7 +14,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::code::{CONSUMER, Code, Reading};
 use crate::discard::{self, Ending};
-use crate::message::{Age, Content, message_id};
+use crate::message::{Age, Content, GROUP, message_id};
 use crate::metrics;
 use crate::mutants::Mutant;
 use crate::network::{Commit, Fault, Faults, Log, Network, Request};
@@ -326,9 +326,7 @@ fn lambda_event(scenario: &Scenario, network: &Network, messages: &[(u32, Age, &
             Age::Exhausted => EXHAUSTED,
         };
         batch = batch.record(&message_id(*id), &content.body).receive_count(receives).sent_at(network.now() - waited);
-        if scenario.is_fifo {
-            batch = batch.group("group");
-        }
+        batch = batch.group(GROUP);
         for (name, value) in &content.attributes {
             batch = batch.message_attribute(name, value);
         }

@@ -47,6 +47,11 @@ impl Destination {
         Ok(Self { max_bytes, fair, ..self })
     }
 
+    /// Sets whether a standard destination gets message groups.
+    pub(crate) fn with_groups(self, has_groups: bool) -> Self {
+        if self.is_fifo() { self } else { Self { fair: has_groups, ..self } }
+    }
+
     #[cfg(all(feature = "aws", feature = "relay"))]
     pub(crate) fn service(&self) -> Service {
         self.service

@@ -28,7 +28,7 @@ pub struct QuarantinedMessage {
     pub event_type: String,
     /// The aggregate id, or empty if unknown.
     pub aggregate_id: String,
-    /// The message group of a FIFO queue.
+    /// The message group with which a consumer received the message.
     pub message_group: Option<String>,
     /// Why the message is in quarantine.
     pub reason: Reason,

@@ -291,7 +291,7 @@ impl Replay {
             let original_attributes = self.attributes_of(entry)?;
             let sender =
                 Sender { message_group: message.message_group.clone(), original_attributes, ..self.replay_sender() };
-            (sender, vec![queue.clone()])
+            (sender, vec![queue.clone().with_groups(message.message_group.is_some())])
         } else {
             let known = |address: &String| self.routes.all().find(|one| one.address() == address).cloned();
             let parse = |address: &String| known(address).map_or_else(|| address.parse(), Ok);
