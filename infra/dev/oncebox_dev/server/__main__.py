@@ -18,6 +18,7 @@ from . import (
     openapi,
     resource_settings,
     sns_filters,
+    sns_groups,
     sns_sizes,
     template_urls,
     wrong_keys,
@@ -33,6 +34,7 @@ if __name__ == "__main__":
     cors.install()
     resource_settings.install()
     sns_filters.install()
+    sns_groups.install()
     sns_sizes.install()
     template_urls.install()
     change_sets.install()

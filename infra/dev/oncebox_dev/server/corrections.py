@@ -44,8 +44,9 @@ def move_dead_letters() -> None:
         for letter in list(letters):
             destination = queue(request.get("DestinationArn") or letter.get("sys", {}).get("DeadLetterQueueSourceArn"))
             message = {"MessageBody": letter["body"], "MessageAttributes": letter.get("message_attributes")}
+            message["MessageGroupId"] = letter.get("group_id")
             if destination["is_fifo"]:
-                message |= {"MessageGroupId": letter.get("group_id"), "MessageDeduplicationId": letter["id"]}
+                message["MessageDeduplicationId"] = letter["id"]
             sqs._act_send_message(message, sqs._queue_url(destination["name"]))
             letters.remove(letter)
         return {"TaskHandle": "finished"}
