@@ -1,5 +1,6 @@
-"""The part of `make check-repairs` that follows "Apply a saved body" of the runbook, with the operator's role."""
+"""The part of `make check-repairs` that follows "Apply a saved body" and "Fair queues" of the manual, with the operator's role."""
 
+import base64
 import hashlib
 import json
 import re
@@ -7,7 +8,7 @@ import shlex
 import unittest
 import uuid
 
-from bootstrap import LOCAL
+from bootstrap import LOCAL, ROOT
 from oncebox_dev.emulator import Emulator
 
 from tests.changes import manual
@@ -16,19 +17,25 @@ from tests.shop import BLOCKED, Shop
 
 
 def group_of(saved):
-    """Returns the original message group as the runbook says."""
+    """Returns the group of a FIFO message by the manual's rule for older files."""
     event = json.loads(saved["body"])
     entity = f"{event['aggregatetype']}#{event['subject']}"
     return entity if re.fullmatch("[!-~]{1,128}", entity) else hashlib.sha256(entity.encode()).hexdigest()
+
+
+def attribute(data_type, value):
+    is_binary = data_type.startswith("Binary")
+    return {"DataType": data_type} | ({"BinaryValue": base64.b64decode(value)} if is_binary else {"StringValue": value})
 
 
 def send(shop, saved):
     """Sends a saved message as the runbook says."""
     sqs = shop.operator_client("sqs")
     queue = sqs.get_queue_url(QueueName=saved["received_from"].rpartition(":")[2])["QueueUrl"]
-    attributes = {name: {"DataType": each["data_type"], "StringValue": each["value"]} for name, each in saved["message_attributes"].items()}
-    fifo = {"MessageGroupId": group_of(saved), "MessageDeduplicationId": uuid.uuid4().hex}
-    sqs.send_message(QueueUrl=queue, MessageBody=saved["body"], MessageAttributes=attributes, **(fifo if queue.endswith(".fifo") else {}))
+    attributes = {name: attribute(**each) for name, each in saved["message_attributes"].items()}
+    group = {"MessageGroupId": saved["message_group"]} if "message_group" in saved else {}
+    fifo = {"MessageDeduplicationId": uuid.uuid4().hex} if queue.endswith(".fifo") else {}
+    sqs.send_message(QueueUrl=queue, MessageBody=saved["body"], MessageAttributes=attributes, **group, **fifo)
 
 
 class SavedBody(unittest.TestCase):
@@ -45,6 +52,15 @@ class SavedBody(unittest.TestCase):
         self.assertEqual(shop.oncebox(*discard).returncode, 0)
         return saved
 
+    def queued_groups(self, shop, action):
+        """Returns the groups of the messages that an action puts into the consumer's queue, and then lets the consumer have them."""
+        with shop.paused("charge-order") as [queue]:
+            action()
+            shop.wait_until_published()
+            found = shop.aws["sqs"].receive_message(QueueUrl=queue, MaxNumberOfMessages=10, AttributeNames=["All"], VisibilityTimeout=1)
+        shop.settle()
+        return [each["Attributes"].get("MessageGroupId") for each in found["Messages"]]
+
     def apply_twice(self, name, is_fifo, entity="o-1"):
         shop = Shop(self.emulator, name, is_fifo)
         shop.set_blocked_account(balance_cents={"S": "blocked"})
@@ -53,7 +69,8 @@ class SavedBody(unittest.TestCase):
         group = shop.quarantined()[0].get("message_group")
         saved = self.save_and_discard(shop, event)
         self.assertEqual(group, group_of(saved) if is_fifo else None)
-        for field in ("body", "message_attributes", "received_from", "DataType", "StringValue"):
+        self.assertEqual(saved.get("message_group", "missing"), group or "missing")
+        for field in ("body", "message_attributes", "message_group", "received_from", "DataType", "StringValue", "BinaryValue"):
             self.assertIn(f"`{field}`", manual.section("Apply a saved body"))
 
         shop.set_blocked_account(balance_cents={"N": "0"})
@@ -72,7 +89,37 @@ class SavedBody(unittest.TestCase):
         self.apply_twice("fifo", is_fifo=True)
 
     def test_an_entity_that_is_no_valid_group_is_sent_with_its_hash(self):
-        self.assertIn("SHA-256", manual.section("Apply a saved body"))
+        self.assertIn("SHA-256 in lower-case hex", (ROOT / "docs" / "appendix" / "formats.md").read_text())
         for name, entity in {"space": "o 1", "umlaut": "Müller", "long": "o" * (129 - len("Order#"))}.items():
             with self.subTest(name):
                 self.apply_twice(name, is_fifo=True, entity=entity)
+
+    def test_a_tenant_stays_the_group_after_a_redrive_in_a_saved_body_and_in_a_replay(self):
+        route = ("Publishing: separate\n", f"Publishing: separate\n        {manual.sample('Fair queues', 'yaml')}")
+        shop = Shop(self.emulator, "fair", False, route)
+        shop.set_blocked_account(balance_cents={"S": "blocked"})
+        self.assertEqual(self.queued_groups(shop, lambda: [shop.order(each, BLOCKED) for each in ("o-1", "o-2")]), [BLOCKED] * 2)
+        shop.expect_in_quarantine(2)
+        events = {row["pk"]: row["sk"] for row in shop.rows("outbox")}
+        self.assertNotIn("message_group", shop.ask("quarantine", "show", events["Order#o-2"])[1]["messages"][0])
+        saved = self.save_and_discard(shop, events["Order#o-2"])
+
+        shop.set_blocked_account(balance_cents={"N": "0"})
+        for repair, groups, effects in (
+            (lambda: shop.oncebox("quarantine", "redrive", events["Order#o-1"], "--yes"), [BLOCKED], ["o-1"]),
+            (lambda: [send(shop, saved) for _ in range(2)], [BLOCKED] * 2, ["o-1", "o-2"]),
+            (lambda: shop.oncebox("replay", "--yes"), [BLOCKED] * 2, ["o-1", "o-2"]),
+            (lambda: shop.oncebox("replay", "--consumer", "charge-order", "--yes"), [None] * 2, ["o-1", "o-2"]),
+        ):
+            self.assertEqual((self.queued_groups(shop, repair), shop.effects()), (groups, effects))
+        self.assertEqual((shop.quarantined(), denials(self.emulator)), ([], []))
+
+    def test_a_binary_attribute_arrives_again_as_it_was(self):
+        shop = Shop(self.emulator, "binary", False)
+        shop.set_blocked_account(balance_cents={"S": "blocked"})
+        event, _ = shop.emit("o-1", BLOCKED)
+        shop.expect_in_quarantine(1)
+        attributes = {"signature": {"data_type": "Binary", "value": "AP8Q"}}
+        send(shop, self.save_and_discard(shop, event) | {"message_attributes": attributes})
+        shop.expect_in_quarantine(1)
+        self.assertEqual(self.save_and_discard(shop, event)["message_attributes"], attributes)

@@ -23,6 +23,7 @@ from oncebox_dev.permissions import Decisions
 from oncebox_dev.template import Template
 
 from tests import starter_test
+from tests.changes import manual
 
 STARTER = ROOT / "templates" / "starter"
 PROJECT = ROOT / "target" / "services" / "service"
@@ -39,6 +40,8 @@ MOST_ROUNDS = 4
 EDITS = (
     ('env.consumer("charge-order",', 'env.consumer(&std::env::var("CONSUMER_NAME").unwrap_or_default(),'),
     (".apply(debit)", '.apply(debit.set("last_order", &order.order_id))'),
+    # Only a service with a fair route sends this group.
+    ("transaction.emit(order)", manual.sample("Fair queues", "rust").strip()),
 )
 
 

@@ -6,7 +6,8 @@ import textwrap
 
 from bootstrap import ROOT
 
-PAGES = "\n".join((ROOT / "docs" / "how-to" / page).read_text() for page in ("changes.md", "ordered-events.md", "../operations.md"))
+NAMES = ("changes.md", "extensions.md", "ordered-events.md", "../operations.md")
+PAGES = "\n".join((ROOT / "docs" / "how-to" / page).read_text() for page in NAMES)
 EXAMPLE_TIME = "2027-01-15T03:00:00Z"
 
 

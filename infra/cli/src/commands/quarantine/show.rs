@@ -46,6 +46,9 @@ pub(crate) struct Detail {
     /// Shown only with the body, because they can hold payload too.
     #[serde(skip_serializing_if = "MessageAttributes::is_empty")]
     pub(crate) message_attributes: MessageAttributes,
+    /// Shown only with the body, because it can name a customer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) message_group: Option<String>,
 }
 
 /// Shows the messages, with their bodies only on request, which is recorded.
@@ -122,6 +125,7 @@ async fn detail(aws: &Aws, case: &Case, reader: Option<&str>) -> Result<Option<D
         history: aws.gaps.note(audit::find(aws, &case.table, &case.pk).await).unwrap_or_default(),
         body: with_body.then_some(message.body),
         message_attributes: if with_body { message.attributes } else { MessageAttributes::new() },
+        message_group: message.message_group.filter(|_| with_body),
     }))
 }
 
