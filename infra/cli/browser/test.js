@@ -155,6 +155,24 @@ async function fireAndCancel([fired, cancelled]) {
   await person.follow("button", "Fire now", "Reminded is published within a minute");
 }
 
+/** Only on a wide screen does the bar of actions stay on top of the list. */
+async function tabBackwardsUnderTheBar() {
+  for (let number = 0; number < 15; number++) await misspeltOrder(`listed-${number}`);
+  const size = page.viewportSize();
+  await person.follow("link", "Quarantine");
+  await person.press("checkbox", "Select all shown", "Space");
+  for (const width of [1280, 900]) {
+    await page.setViewportSize({ width, height: 600 });
+    await page.locator("tbody a").last().focus();
+    for (const focused = page.locator("tbody :focus"); await focused.count(); await page.keyboard.press("Shift+Tab")) {
+      const [control, bar] = [await focused.boundingBox(), await page.locator("#selection").boundingBox()];
+      assert(control.y + control.height / 2 > bar.y + bar.height, `the bar hides a control at a width of ${width}`);
+    }
+  }
+  await page.setViewportSize(size);
+  await person.follow("button", "Discard selected", "discard: 15 of 15 messages");
+}
+
 async function findNothing() {
   await person.follow("link", "Quarantine", "No message is in quarantine");
   await person.inspect("empty");
@@ -180,6 +198,7 @@ for (const [width, colorScheme] of process.env.ALL_SCREENS ? [PHONE, DESKTOP] : 
   await fireAndCancel(ids(`timer${MARKUP}`, 2));
   await findNothing();
 }
+await tabBackwardsUnderTheBar();
 await page.route("**/live", (route) => route.abort());
 await person.follow("link", "Overview", "Reading the system");
 await person.waitFor("The tool does not answer");
