@@ -244,8 +244,8 @@ Examples, after you have asked the provider:
     oncebox quarantine resolve 01940c1e-… --executed --status 202
   It has not:
     oncebox quarantine resolve 01940c1e-… --not-executed
-  Its stored response is pending or empty, and this is the final one:
-    oncebox quarantine resolve 01940c1e-… --executed --status 200 --body '{\"status\": \"succeeded\"}'
+  Its stored response is pending or empty, and a file has the final body:
+    oncebox quarantine resolve 01940c1e-… --executed --status 200 --file response.json
   Its stored response is a refusal, and it has done nothing:
     oncebox quarantine resolve 01940c1e-… --refused
 

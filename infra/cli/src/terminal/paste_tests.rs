@@ -164,14 +164,14 @@ fn every_kind_of_suggested_command_can_be_pasted_with_any_id() {
 #[test]
 fn a_command_with_an_open_option_is_refused_until_its_value_is_added() {
     for id in AWKWARD_IDS {
-        let line = suggested(Suggest::Resolve, id).open_option("body").line();
+        let line = suggested(Suggest::Resolve, id).open_option("file").line();
         let words = Command::new("bash").args(["-c", &format!(r"printf '%s\0' {line}")]).output().unwrap().stdout;
         let parsed = Arguments::command().try_get_matches_from(str::from_utf8(&words).unwrap().split_terminator('\0'));
         let error = parsed.unwrap_err();
-        assert!(error.exit_code() == 2 && error.to_string().contains("value is required for '--body"), "{error}");
+        assert!(error.exit_code() == 2 && error.to_string().contains("value is required for '--file"), "{error}");
 
-        let completed = paste(&BASH, &[line.replace(" --body", r#" --body '{"a": 1}'"#)]).remove(0);
-        assert!(completed.contains(&r#"{"a": 1}"#.to_owned()) && completed.contains(&id.to_owned()), "{line}");
+        let completed = paste(&BASH, &[line.replace(" --file", " --file 'final body.json'")]).remove(0);
+        assert!(completed.contains(&"final body.json".to_owned()) && completed.contains(&id.to_owned()), "{line}");
     }
 }
 

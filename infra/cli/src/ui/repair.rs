@@ -153,6 +153,7 @@ async fn resolve(aws: &Aws, system: &System, resolution: Resolution) -> Result<D
         refused: false,
         status,
         body,
+        file: None,
         no_redrive: false,
         consumer,
         writing: ASKED,

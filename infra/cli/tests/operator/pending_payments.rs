@@ -14,6 +14,10 @@ use crate::support::tool::{Run, Tool};
 
 include!("../../../../tests/docs/first_call_sample.rs");
 
+/// In single quotes, a shell would remove the apostrophes and expand the variable.
+const FINAL_BODY: &str = "{\"status\": \"succeeded\", \"payer\": \"O'Neil-$HOME-D'Arcy\"}\n";
+const CAUTION: &str = "never for a pending or empty response";
+
 #[derive(serde::Serialize, serde::Deserialize)]
 struct OrderPlaced {
     order_id: String,
@@ -50,19 +54,39 @@ pub(crate) async fn the_printed_choice_books_a_pending_payment_without_a_second_
         let [choice, refused] = choices[..] else { panic!("{shown}") };
         assert!(choice.contains(&format!("--executed --status {status} ")) && refused.contains("--refused"), "{shown}");
         let json = tool.json(&["trace", order]).1.to_string();
-        assert!(json.contains("--refused") && !json.contains("--executed"), "{json}");
+        assert!(json.contains("--refused") && json.contains(CAUTION) && !json.contains("--executed"), "{json}");
+        let not_executed = tool.run(&["quarantine", "resolve", order, "--not-executed", "--yes"]);
+        let error = String::from_utf8_lossy(&not_executed.stderr);
+        assert!(Vec::from_iter(error.split_whitespace()).join(" ").contains(CAUTION), "{error}");
 
         let call = async || stack.item("pending-calls", ["pk", &format!("notification#shop#{order}")]).await;
         let stored = call().await;
         for flags in ["", "--yes"] {
             let unchanged = tool.paste(choice, flags);
             let error = String::from_utf8_lossy(&unchanged.stderr);
-            assert!(unchanged.status.code() == Some(2) && error.contains("required for '--body"), "{unchanged:?}");
+            assert!(unchanged.status.code() == Some(2) && error.contains("required for '--file"), "{unchanged:?}");
+        }
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("final.json");
+        let with_file = |flags| tool.paste(&format!("{choice} '{}'", file.display()), flags);
+        for (content, flags, problem) in [
+            (None, "--yes", "could not read"),
+            (Some(""), "--yes", "empty"),
+            (Some("\u{feff} \r\n"), "--yes", "empty"),
+            (Some(&"x".repeat(128 * 1024 + 1)), "--yes", "131072"),
+            (Some(FINAL_BODY), "--yes --body {}", "cannot be used with"),
+        ] {
+            content.into_iter().for_each(|content| std::fs::write(&file, content).unwrap());
+            let refused = with_file(flags);
+            let error = String::from_utf8_lossy(&refused.stderr);
+            assert!(refused.status.code() == Some(2) && error.contains(problem), "{refused:?}");
         }
         assert!(stored.contains_key("response_body") && call().await == stored);
 
-        let completed = tool.paste(&format!(r#"{choice} '{{"status": "succeeded"}}'"#), "--yes");
+        std::fs::write(&file, FINAL_BODY).unwrap();
+        let completed = with_file("--yes");
         assert!(completed.status.success(), "{completed:?}");
+        assert_eq!(call().await["response_body"].as_b().unwrap().as_ref(), FINAL_BODY.as_bytes());
         assert_eq!([deliver(stack, &bank, order).await, deliver(stack, &bank, order).await], ["applied", "duplicate"]);
         assert_eq!(stack.item("orders", ["order_id", order]).await["payment"], text("captured"));
         assert_eq!(bank.requests().len(), 1);

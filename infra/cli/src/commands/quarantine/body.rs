@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 use crate::failure::Failure;
 use crate::text::text;
 
-const BYTE_ORDER_MARK: char = '\u{feff}';
+pub(super) const BYTE_ORDER_MARK: char = '\u{feff}';
 /// The largest message with its attributes that any queue accepts. Source: `SendMessage` in the SQS API reference.
 const MAX_BYTES: usize = 1024 * 1024;
 

@@ -1,6 +1,7 @@
 //! Resolves a call whose outcome is unknown.
 
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
@@ -8,7 +9,9 @@ use oncebox::http::Response;
 use oncebox::operations::{Quarantine, Resolution};
 use oncebox::time::Deadline;
 
+use super::body::BYTE_ORDER_MARK;
 use super::done::Done;
+use super::edit::read_body;
 use super::message::{TIMEOUT, pending_call, redrive, replay_for};
 use super::origin::check_origin;
 use crate::commands::operator::{Operator, Writing};
@@ -18,6 +21,10 @@ use crate::deployment::{audit, cases};
 use crate::failure::Failure;
 use crate::shell::Suggest;
 use crate::text::text;
+use crate::wording::NEVER_IF_PENDING;
+
+/// The most that the library stores of a response, so that it fits into one row with its request.
+const MAX_BODY_BYTES: usize = 128 * 1024;
 
 #[derive(Debug, Clone, Args)]
 #[command(group = ArgGroup::new("answer").required(true).args(["executed", "not_executed", "refused"]))]
@@ -40,6 +47,9 @@ pub(crate) struct Resolve {
     /// The body of the provider's response, or the output of a call through a client as JSON, if the handler needs it
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) body: String,
+    /// A file with that body, instead of --body, whose text a shell can change
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["body", "not_executed", "refused"])]
+    pub(crate) file: Option<PathBuf>,
     /// Leave the message in quarantine, so that you can edit it first
     #[arg(long)]
     pub(crate) no_redrive: bool,
@@ -57,6 +67,10 @@ pub(crate) async fn resolve(
     operator: &dyn Operator,
     arguments: &Resolve,
 ) -> Result<Done, Failure> {
+    let body = match &arguments.file {
+        Some(file) => read_response(file)?,
+        None => arguments.body.clone(),
+    };
     let (event, mut keys) = (&arguments.event, BTreeSet::new());
     let (mut entries, mut found) = (Vec::new(), None);
     for (table, summary) in cases::find(aws, system, event, arguments.consumer.as_deref()).await? {
@@ -81,7 +95,7 @@ pub(crate) async fn resolve(
         return Err(Failure::Usage(text!("{event} has no call to resolve; see what to do with: ") + trace));
     };
     let (question, resolution) = if arguments.executed {
-        let response = Response::new(arguments.status, arguments.body.as_str());
+        let response = Response::new(arguments.status, body);
         let question = format!("{} carried out the call with status {}?", call.provider, arguments.status);
         (question, Resolution::Executed(response))
     } else if arguments.refused {
@@ -93,7 +107,7 @@ pub(crate) async fn resolve(
         return Err(Failure::Usage(
             text!(
                 "{} carried out the call with status {}, so it is not sent again; if that response is a refusal, use --refused \
-             instead of --not-executed; to process the event with this response, type: ",
+                 instead of --not-executed, but {NEVER_IF_PENDING}; to process the event with this response, type: ",
                 call.provider,
                 response.status(),
             ) + redrive,
@@ -128,4 +142,17 @@ pub(crate) async fn resolve(
         done.add(redrive(aws, &replay_for(aws, system, entry, false)?, quarantine, entry, deadline).await?);
     }
     Ok(done)
+}
+
+/// Reads the body of a response. An empty file is refused, because a failed download leaves one.
+fn read_response(file: &Path) -> Result<String, Failure> {
+    let body = read_body(file)?.trim_start_matches(BYTE_ORDER_MARK).to_owned();
+    let refuse = |problem| Err(Failure::Usage(text!("nothing was done, because {} ", file.display()) + problem));
+    if body.trim().is_empty() {
+        return refuse(text!("is empty; save the provider's body in it, or leave out --file if its response has none"));
+    }
+    if body.len() > MAX_BODY_BYTES {
+        return refuse(text!("has more than {MAX_BODY_BYTES} bytes; keep only the fields that the handler reads"));
+    }
+    Ok(body)
 }

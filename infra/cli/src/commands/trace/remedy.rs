@@ -14,14 +14,14 @@ use crate::deployment::address::Address;
 use crate::deployment::system::{Function, Setting, System};
 use crate::shell::{Command, Options, Suggest, quoted};
 use crate::text::{Text, text};
-use crate::wording::{DISCARD_COVERS_ALL, time};
+use crate::wording::{DISCARD_COVERS_ALL, NEVER_IF_PENDING, time};
 
 pub(super) const BOOK_A_SEQUENCE: &str = "docs/operations.md#book-a-sequence";
 const BY_HAND: &str = "you will do the event's work by hand, so that no copy may ever be applied";
 const ONLY_REMOVE: &str = "you want to remove the message, and accept that a later copy can be applied";
-const ONLY_NOT_FINAL: &str = "only if the response is pending or empty, ask the provider, and add its final body after --body, \
-                              in single quotes; change --status if the final answer has another status; for a call through a \
-                              client, the body is the call's output as JSON";
+const ONLY_NOT_FINAL: &str = "only if the response is pending or empty, ask the provider, and save its final body in a file; \
+                              add the file's path after --file, and change --status if the final answer has another status; \
+                              for a call through a client, the body is the call's output as JSON";
 const ONLY_A_REFUSAL: &str = "send a new request, but only if the response is a refusal, and the provider has confirmed that it \
                               has done nothing";
 const DISCARDED_BEFORE: &str = "discarded before, so its effect may have been made by hand";
@@ -126,7 +126,7 @@ impl Remedy<'_> {
             Advice::AskProvider => vec![
                 question(call).into(),
                 Text::either(
-                    "it did, so record that, with the status of its response, and its --body if the handler reads it",
+                    "it did, so record that, with the status of its response, and its body in a --file if the handler reads it",
                 ) + self.command(Suggest::ResolveExecuted).comment("it did, and responded with this status"),
                 Text::or("it did not, so send the request")
                     + self.command(Suggest::ResolveNotExecuted).comment("it did not, so send it"),
@@ -137,9 +137,9 @@ impl Remedy<'_> {
                     + self.command(Suggest::Redrive).comment("after you have fixed the cause of the error"),
                 Text::or(ONLY_NOT_FINAL) + self.replace_response(call),
                 Text::or(ONLY_A_REFUSAL)
-                    + self
-                        .command(Suggest::ResolveRefused)
-                        .comment("or if the response is a refusal, to send a new request"),
+                    + self.command(Suggest::ResolveRefused).comment(&format!(
+                        "or if the response is a refusal, to send a new request, but {NEVER_IF_PENDING}"
+                    )),
                 text!("to write the effects by hand instead, {}", self.order_by_hand()),
             ],
             Advice::Discard if !self.history.has_several_events => {
@@ -156,7 +156,7 @@ impl Remedy<'_> {
     fn replace_response(&self, call: &PendingCall) -> Command {
         let status = call.response.as_ref().map(Response::status);
         let answer = Options::NONE.with_flag("executed", true).with_each("status", status);
-        self.command(Suggest::Resolve).options(answer).open_option("body")
+        self.command(Suggest::Resolve).options(answer).open_option("file")
     }
 
     /// Returns what follows from a person's earlier discard or edit.
