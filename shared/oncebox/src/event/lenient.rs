@@ -63,18 +63,18 @@ pub(crate) fn why_not_time(text: &str) -> &'static str {
 ///
 /// They refuse `-0`, which becomes `0` only if `T` needs that. The sign of a written float counts in a receipt's checksum.
 pub(crate) fn with_integers<T: DeserializeOwned>(json: &str) -> String {
-    let signed = map_numbers(json, as_integer);
-    let unsigned = map_numbers(&signed, |number| if number == "-0" { "0" } else { number }.into());
+    let is_number = |token: &str| matches!(token.as_bytes(), [b'-' | b'0'..=b'9', ..]);
+    let signed = map_tokens(json, |token| if is_number(token) { as_integer(token) } else { token.into() });
+    let unsigned = map_tokens(&signed, |token| if token == "-0" { "0" } else { token }.into());
     if signed == unsigned || serde_json::from_str::<T>(&signed).is_ok() { signed } else { unsigned }
 }
 
-/// Replaces each number of valid JSON. Spaces keep the positions of errors.
-fn map_numbers(json: &str, replace: fn(&str) -> Cow<'_, str>) -> String {
+/// Replaces each token of valid JSON. Spaces keep the positions of errors.
+pub(super) fn map_tokens(json: &str, replace: impl Fn(&str) -> Cow<'_, str>) -> String {
     let (mut rewritten, mut rest) = (String::with_capacity(json.len()), json);
     while let Some((token, after)) = next_token(rest) {
         let separators = rest.get(..rest.len() - after.len() - token.len()).unwrap_or_default();
-        let is_number = matches!(token.as_bytes(), [b'-' | b'0'..=b'9', ..]);
-        let kept = if is_number { replace(token) } else { token.into() };
+        let kept = replace(token);
         rewritten.extend([separators, &kept]);
         rewritten.extend(std::iter::repeat_n(' ', token.len().saturating_sub(kept.len())));
         rest = after;

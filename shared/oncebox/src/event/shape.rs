@@ -72,29 +72,35 @@ fn describe<'a, E: DeserializeOwned>(data: &str, reader: impl serde_json::de::Re
     let error = serde_path_to_error::deserialize::<_, E>(&mut serde_json::Deserializer::new(reader)).err()?;
     let mut path: Vec<Segment> = error.path().iter().cloned().collect();
     let message = error.inner().to_string();
+    // Serde buffers what is flattened, so only a value that it cannot parse puts such a key into the path.
+    let is_field = |parent: &[Segment], key: &str| {
+        expected_at::<E>(parent).is_some_and(|kind| kind.starts_with("struct "))
+            && (error.inner().is_data() || is_own_field::<E>(parent, key) || is_text_field::<E>(data, key))
+    };
+    let place = |path: &[Segment]| place(path, is_field);
     let named_field = |start| Some(Segment::Map { key: field_after(start, &message)?.to_owned() });
     if message.starts_with("recursion limit") {
         return Some("it has more than 127 levels of nesting".to_owned());
     }
     if HALF_A_CHARACTER.iter().any(|start| message.starts_with(start)) {
         let problem = "has half a character (a lone surrogate); the sender must cut text only between characters";
-        return Some(format!("{} {problem}", place::<E>(&path)));
+        return Some(format!("{} {problem}", place(&path)));
     }
     if message.starts_with("invalid type: string") && expectation(&message).as_deref() == Some("a borrowed string") {
-        return Some(format!("{} has a deserializer that borrows a &str, but must take a String", place::<E>(&path)));
+        return Some(format!("{} has a deserializer that borrows a &str, but must take a String", place(&path)));
     }
     if let Some(field) = named_field(DUPLICATE) {
-        return Some(format!("{} has `{field}` twice", place::<E>(&path)));
+        return Some(format!("{} has `{field}` twice", place(&path)));
     }
     if let Some(field) = named_field(MISSING) {
-        let problem = format!("{} has no `{field}`", place::<E>(&path));
+        let problem = format!("{} has no `{field}`", place(&path));
         path.push(field);
         let kind = expected_at::<E>(&path).map(|kind| format!(", which must be {kind}"));
         return Some(problem + &kind.unwrap_or_default());
     }
     if message.starts_with("unknown field `") {
         path.pop();
-        return Some(format!("{} has a field that the type does not allow", place::<E>(&path)));
+        return Some(format!("{} has a field that the type does not allow", place(&path)));
     }
     Some(match expectation(&message).or_else(|| expected_at::<E>(&path)) {
         // With `flatten` or `tag`, serde reads an object first, and then no longer knows the field.
@@ -103,10 +109,10 @@ fn describe<'a, E: DeserializeOwned>(data: &str, reader: impl serde_json::de::Re
                 Some((name, kind)) => (format!("a field `{name}`"), kind),
                 None => ("a field".to_owned(), kind),
             };
-            format!("{} has {field} that must be {kind}", place::<E>(&path))
+            format!("{} has {field} that must be {kind}", place(&path))
         }
-        Some(kind) => format!("{} must be {kind}", place::<E>(&path)),
-        None => format!("{} has a value that the type does not allow", place::<E>(&path)),
+        Some(kind) => format!("{} must be {kind}", place(&path)),
+        None => format!("{} has a value that the type does not allow", place(&path)),
     })
 }
 
@@ -172,12 +178,12 @@ fn is_object(expected: &str) -> bool {
 }
 
 /// Writes the path, with `*` for every name that is not a field of a struct.
-fn place<E: DeserializeOwned>(path: &[Segment]) -> String {
+fn place(path: &[Segment], is_field: impl Fn(&[Segment], &str) -> bool) -> String {
     let names = path.iter().enumerate().map(|(depth, segment)| {
         let parent = path.get(..depth).unwrap_or_default();
         match segment {
             Segment::Seq { index } => format!("[{index}]"),
-            Segment::Map { key } if is_field::<E>(parent, key) => format!(".{key}"),
+            Segment::Map { key } if is_field(parent, key) => format!(".{key}"),
             _ => ".*".to_owned(),
         }
     });
@@ -187,13 +193,10 @@ fn place<E: DeserializeOwned>(path: &[Segment]) -> String {
     }
 }
 
-/// Returns whether the type at `parent` is a struct that declares `key`. With a flattened map, a struct takes other keys too.
+/// Returns whether the struct at `parent` declares `key`. With a flattened map, a struct takes other keys too.
 ///
 /// It sends the key twice. For a field, the struct refuses the first value at once, or else the second key.
-fn is_field<E: DeserializeOwned>(parent: &[Segment], key: &str) -> bool {
-    if !expected_at::<E>(parent).is_some_and(|kind| kind.starts_with("struct ")) {
-        return false;
-    }
+fn is_own_field<E: DeserializeOwned>(parent: &[Segment], key: &str) -> bool {
     let twice = format!("{{{0}:true,{0}:true}}", json!(key));
     let document = parent.iter().rfold(twice, |inner, segment| match segment {
         Segment::Map { key } | Segment::Enum { variant: key } => format!("{{{}:{inner}}}", json!(key)),
@@ -202,6 +205,18 @@ fn is_field<E: DeserializeOwned>(parent: &[Segment], key: &str) -> bool {
     serde_path_to_error::deserialize::<_, E>(&mut serde_json::Deserializer::from_str(&document)).is_err_and(|error| {
         error.path().iter().len() > parent.len() || error.inner().to_string().starts_with(DUPLICATE)
     })
+}
+
+/// Returns whether `key` is a field for text, which can be in a flattened struct.
+///
+/// Serde reads such a struct only if the other fields fit, so this repeats the key in `data`, and empties the broken strings.
+fn is_text_field<E: DeserializeOwned>(data: &str, key: &str) -> bool {
+    let twice = lenient::map_tokens(data, |token| match serde_json::from_str::<String>(token) {
+        Ok(text) if text == key => format!(r#"{token}:"",{token}"#).into(),
+        Err(_) if token.starts_with('"') => r#""""#.into(),
+        _ => token.into(),
+    });
+    serde_json::from_str::<E>(&twice).is_err_and(|error| field_after(DUPLICATE, &error.to_string()) == Some(key))
 }
 
 /// Returns what `E` expects at `path`. Hardly any type accepts both a boolean and a number.
@@ -306,6 +321,23 @@ mod tests {
                 let found = explain::<Shares>(&data.replace('?', value)).unwrap();
                 assert!(found.starts_with(&format!("the field `{place}` ")) && !found.contains("SECRET"), "{found}");
             }
+        }
+    }
+
+    #[test]
+    fn a_field_of_a_flattened_struct_or_of_a_tuple_is_named() {
+        #[derive(Deserialize)]
+        struct Numbered {
+            number: u64,
+            #[serde(flatten)]
+            order: Order,
+        }
+        for (found, place) in [
+            (explain::<Numbered>(r#"{"account":"\ud83d","number":1}"#), "account"),
+            (explain::<Numbered>(r#"{"SECRET":"\ud83d","account":"a","number":1}"#), "*"),
+            (explain::<(Order, Line)>(r#"[{"account":"a"},{"is_gift":1}]"#), "[1].is_gift"),
+        ] {
+            assert!(found.as_ref().unwrap().starts_with(&format!("the field `{place}` ")), "{found:?}");
         }
     }
 
