@@ -1,3 +1,4 @@
+use std::collections::HashSet;
 use std::ops::{Add, Sub};
 
 use aws_sdk_dynamodb::types::AttributeValue;
@@ -214,8 +215,9 @@ fn change_set(
     members: &AttributeValue,
     is_add: bool,
 ) -> Result<Option<AttributeValue>, Rejection> {
-    fn change<T: Clone + PartialEq>(set: &[T], members: &[T], is_add: bool) -> Option<Vec<T>> {
-        let mut changed: Vec<T> = set.iter().filter(|member| !members.contains(member)).cloned().collect();
+    fn change<T: Clone + AsRef<[u8]>>(set: &[T], members: &[T], is_add: bool) -> Option<Vec<T>> {
+        let given: HashSet<&[u8]> = members.iter().map(AsRef::as_ref).collect();
+        let mut changed: Vec<T> = set.iter().filter(|member| !given.contains(member.as_ref())).cloned().collect();
         if is_add {
             changed.extend_from_slice(members);
         }
