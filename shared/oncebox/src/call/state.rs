@@ -160,7 +160,7 @@ impl PendingCall {
                 | CallResult::Retry(problem)
                 | CallResult::Unknown(problem) => Err(Verdict::Permanent(format!(
                     "{problem}; the stored response fails the handler's check_response; if the provider did nothing, use: \
-                     oncebox quarantine resolve --refused; otherwise, state its response with --executed --body"
+                     oncebox quarantine resolve --refused; otherwise, state its response with --executed --body or --file"
                 ))),
             };
         }
