@@ -9,7 +9,7 @@ pub(crate) const SEVERAL_EVENTS: &str =
     "later ones may have failed too, so do not discard it, but correct or remove this event and redrive the rest";
 /// What is said with each discard of such a message.
 pub(crate) const DISCARD_COVERS_ALL: &str = "a discard covers all unfinished events of a message";
-/// What is said with `--refused` where the command that replaces a response is not printed beside it.
+/// The caution for `--refused`, in advice that does not also offer `--executed`.
 pub(crate) const NEVER_IF_PENDING: &str =
     "never for a pending or empty response, for which trace shows another command in the terminal";
 

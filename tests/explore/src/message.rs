@@ -12,7 +12,7 @@ pub(crate) const EVENTS: [&str; 3] = ["e1", "e2", "e3"];
 pub(crate) const HANDLED: &str = "Ordered";
 pub(crate) const UNHANDLED: &str = "Noted";
 pub(crate) const SOURCE: &str = "/shop";
-/// The group of every message. On a standard queue, it stands for a tenant.
+/// The group of every message, on standard queues too.
 pub(crate) const GROUP: &str = "group";
 /// Begins the id of every message.
 pub(crate) const MESSAGE: &str = "message-";

@@ -54,7 +54,7 @@ impl Publisher for Topics {
     }
 }
 
-/// Checks that only the fair standard topic groups by tenant, whoever has published the message.
+/// Checks that only the fair standard topic groups by tenant.
 fn check_group(topic: Topic, message: &OutboundMessage) {
     let event = Envelope::parse(&message.body).unwrap();
     let aggregate = format!("{}#{}", event.aggregate_type, event.aggregate_id);

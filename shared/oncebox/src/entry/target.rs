@@ -90,7 +90,7 @@ pub(super) fn encoded_path(event: &Value) -> String {
 /// Removes the base path of a custom domain, which only format 1.0 has, or the named stage of an HTTP API.
 fn route_path<'a>(event: &Value, path: &'a str) -> &'a str {
     let in_stage = || {
-        // The gateway never adds `$default`. If a client has sent it, the gateway has chosen route and authorizer with it.
+        // The gateway never adds `$default` to a path. Removing it would lead to a route whose authorizer has not run.
         let stage = event.pointer("/requestContext/stage")?.as_str().filter(|stage| *stage != "$default")?;
         let rest = path.strip_prefix('/')?.strip_prefix(stage)?;
         if rest.is_empty() { Some("/") } else { rest.starts_with('/').then_some(rest) }

@@ -61,7 +61,8 @@ pub(crate) fn why_not_time(text: &str) -> &'static str {
 
 /// Writes each `250.0` of valid JSON as `250`, which integer types accept.
 ///
-/// They refuse `-0`, which becomes `0` only if `T` needs that. The sign of a written float counts in a receipt's checksum.
+/// Integer types also refuse `-0`, so it becomes `0` if the JSON does not fit `T` otherwise. If the JSON fits, the sign
+/// stays, because a receipt's checksum includes the sign of a float.
 pub(crate) fn with_integers<T: DeserializeOwned>(json: &str) -> String {
     let is_number = |token: &str| matches!(token.as_bytes(), [b'-' | b'0'..=b'9', ..]);
     let signed = map_tokens(json, |token| if is_number(token) { as_integer(token) } else { token.into() });
@@ -74,9 +75,9 @@ pub(super) fn map_tokens(json: &str, replace: impl Fn(&str) -> Cow<'_, str>) -> 
     let (mut rewritten, mut rest) = (String::with_capacity(json.len()), json);
     while let Some((token, after)) = next_token(rest) {
         let separators = rest.get(..rest.len() - after.len() - token.len()).unwrap_or_default();
-        let kept = replace(token);
-        rewritten.extend([separators, &kept]);
-        rewritten.extend(std::iter::repeat_n(' ', token.len().saturating_sub(kept.len())));
+        let replacement = replace(token);
+        rewritten.extend([separators, &replacement]);
+        rewritten.extend(std::iter::repeat_n(' ', token.len().saturating_sub(replacement.len())));
         rest = after;
     }
     rewritten

@@ -72,12 +72,12 @@ fn describe<'a, E: DeserializeOwned>(data: &str, reader: impl serde_json::de::Re
     let error = serde_path_to_error::deserialize::<_, E>(&mut serde_json::Deserializer::new(reader)).err()?;
     let mut path: Vec<Segment> = error.path().iter().cloned().collect();
     let message = error.inner().to_string();
-    // Serde buffers what is flattened, so only a value that it cannot parse puts such a key into the path.
+    // The key of a flattened map looks like a field, but is payload. Serde has it in the path only for an error of syntax.
     let is_field = |parent: &[Segment], key: &str| {
         expected_at::<E>(parent).is_some_and(|kind| kind.starts_with("struct "))
             && (error.inner().is_data() || is_own_field::<E>(parent, key) || is_text_field::<E>(data, key))
     };
-    let place = |path: &[Segment]| place(path, is_field);
+    let place = |path: &[Segment]| masked_place(path, is_field);
     let named_field = |start| Some(Segment::Map { key: field_after(start, &message)?.to_owned() });
     if message.starts_with("recursion limit") {
         return Some("it has more than 127 levels of nesting".to_owned());
@@ -178,7 +178,7 @@ fn is_object(expected: &str) -> bool {
 }
 
 /// Writes the path, with `*` for every name that is not a field of a struct.
-fn place(path: &[Segment], is_field: impl Fn(&[Segment], &str) -> bool) -> String {
+fn masked_place(path: &[Segment], is_field: impl Fn(&[Segment], &str) -> bool) -> String {
     let names = path.iter().enumerate().map(|(depth, segment)| {
         let parent = path.get(..depth).unwrap_or_default();
         match segment {
