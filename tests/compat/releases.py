@@ -19,6 +19,7 @@ ALL = (
     "acd8a9ff",
     "07b630b9",
     "66841718",
+    "12d869cd",
 )
 
 # The first release has another layout, and test_first.py is its own check.
