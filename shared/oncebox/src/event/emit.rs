@@ -111,6 +111,9 @@ impl Emit {
     /// Adds an [extension](Self::extension) that is also sent as a message attribute, so that subscriptions can filter by
     /// it.
     ///
+    /// For a topic, quotes, backslashes, control characters and emoji are escaped in the attribute, so filter only by values
+    /// without them. Handlers get the exact value.
+    ///
     /// The commit fails if the value is empty, or if the event has more than 8 of them.
     pub fn attribute(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.extensions.insert_attribute(name, value);

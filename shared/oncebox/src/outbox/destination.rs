@@ -52,7 +52,6 @@ impl Destination {
         if self.is_fifo() { self } else { Self { fair: has_groups, ..self } }
     }
 
-    #[cfg(all(feature = "aws", feature = "relay"))]
     pub(crate) fn service(&self) -> Service {
         self.service
     }

@@ -28,6 +28,7 @@ mod config;
 mod countdown;
 mod decide;
 mod destination;
+mod escape;
 mod missing;
 mod repeated;
 mod restored;
@@ -53,6 +54,8 @@ pub(crate) use decide::NotDecided;
 #[cfg(all(feature = "aws", feature = "relay"))]
 pub(crate) use destination::Service;
 pub use destination::{Destination, InvalidRoutes};
+#[cfg(all(feature = "aws", feature = "relay"))]
+pub(crate) use escape::escaped_for_sns;
 pub use routes::Routes;
 pub(crate) use row::{Row, names};
 pub use transaction::Transaction;

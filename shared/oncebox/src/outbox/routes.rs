@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use super::destination::{Destination, InvalidRoutes, TOPIC_BYTES};
+use super::destination::{Destination, InvalidRoutes, Service, TOPIC_BYTES};
 use super::missing::Missing;
 use super::{Row, routes_json};
 use crate::dynamodb::{MAX_ITEM_BYTES, item_bytes};
@@ -54,9 +54,12 @@ impl Routes {
         if let Some(problem) = self.missing(&row.route, event_type) {
             return Err(problem);
         }
-        let max_bytes = destinations.iter().map(Destination::max_bytes).min().unwrap_or(TOPIC_BYTES);
-        if row.message_bytes() > max_bytes {
-            return Err(too_large(row, max_bytes));
+        let limits = destinations.iter().map(|destination| (destination.max_bytes(), destination.service()));
+        // An outbox that does not know the routes assumes a topic.
+        let limits = limits.chain(destinations.is_empty().then_some((TOPIC_BYTES, Service::Sns)));
+        let sizes = limits.map(|(max_bytes, service)| (max_bytes, row.message_bytes(service)));
+        if let Some((max_bytes, bytes)) = sizes.filter(|(max_bytes, bytes)| bytes > max_bytes).min() {
+            return Err(too_large(row, bytes, max_bytes));
         }
         for (part, text) in row.message_attributes().chain([("body", &*row.body)]) {
             if let Some(character) = text.chars().find(|character| !is_accepted(*character)) {
@@ -79,8 +82,8 @@ impl Routes {
 }
 
 /// Returns the error of an event that exceeds a destination's limit. A higher limit helps only if the row fits the outbox.
-fn too_large(row: &Row, max_bytes: usize) -> String {
-    let (event_type, bytes, row_bytes) = (&row.event_type, row.message_bytes(), item_bytes(&row.item()));
+fn too_large(row: &Row, bytes: usize, max_bytes: usize) -> String {
+    let (event_type, row_bytes) = (&row.event_type, item_bytes(&row.item()));
     if row_bytes > MAX_ITEM_BYTES {
         return format!(
             "{event_type} needs about {row_bytes} bytes, but an outbox row holds only {MAX_ITEM_BYTES}; store large \

@@ -4,6 +4,8 @@ use std::time::Duration;
 use aws_sdk_dynamodb::types::{AttributeValue, Put, TransactWriteItem};
 use jiff::{SignedDuration, Timestamp};
 
+use super::destination::Service;
+use super::escape::escaped_for_sns;
 use crate::dynamodb::Item;
 use crate::dynamodb::attributes::{Attributes, number, string, strings};
 use crate::event::{Emit, Envelope, Extensions};
@@ -211,9 +213,10 @@ impl Row {
         attributes.into_iter().filter(|(_, value)| !value.is_empty())
     }
 
-    /// Returns the bytes of the message: the body, and name, type and value of each attribute.
-    pub(crate) fn message_bytes(&self) -> usize {
-        let attributes = self.message_attributes().map(|(name, value)| name.len() + "String".len() + value.len());
+    /// Returns the bytes of the message for a service: the body, and name, type and value of each attribute.
+    pub(crate) fn message_bytes(&self, service: Service) -> usize {
+        let bytes = |value: &str| if service == Service::Sns { escaped_for_sns(value).len() } else { value.len() };
+        let attributes = self.message_attributes().map(|(name, value)| name.len() + "String".len() + bytes(value));
         self.body.len() + attributes.sum::<usize>()
     }
 

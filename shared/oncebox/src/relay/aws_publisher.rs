@@ -13,7 +13,7 @@ use super::{OutboundMessage, PublishError, Publisher};
 use crate::aws_codes::Code;
 use crate::event::Envelope;
 use crate::event::extensions::MAX_ATTRIBUTES;
-use crate::outbox::{Destination, Service};
+use crate::outbox::{Destination, Service, escaped_for_sns};
 use crate::sync::lock;
 use crate::telemetry::without_values;
 
@@ -238,7 +238,7 @@ fn sns_entry(
 ) -> Result<PublishBatchRequestEntry, BuildError> {
     let mut entry = PublishBatchRequestEntry::builder().id(id.to_string()).message(&message.body);
     for (name, value) in message.message_attributes() {
-        let value = SnsAttribute::builder().data_type("String").string_value(value).build()?;
+        let value = SnsAttribute::builder().data_type("String").string_value(escaped_for_sns(value)).build()?;
         entry = entry.message_attributes(name, value);
     }
     if topic.has_groups() {

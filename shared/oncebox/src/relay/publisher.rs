@@ -9,6 +9,9 @@ use crate::outbox::{Destination, Row};
 const MAX_GROUP_ID: usize = 128;
 
 /// Publishes messages. `aws::publisher` creates one for SNS, SQS and EventBridge.
+///
+/// A publisher gets the message attributes unescaped. For SNS, it must escape each value that is not valid inside a JSON
+/// string, or subscriptions with a filter drop the message. It must also escape characters above U+FFFF, as surrogate pairs.
 pub trait Publisher: Debug + Send + Sync + 'static {
     /// Sends at most 10 messages in one request, and returns one result per message, in the same order.
     fn publish<'a>(

@@ -324,7 +324,7 @@ fn batches<'a>(destination: &Destination, rows: Vec<(usize, &'a Row)>) -> Vec<Ve
     let mut batches: Vec<Vec<(usize, &'a Row)>> = Vec::new();
     let mut batch_bytes = 0_usize;
     for (index, row) in rows {
-        let bytes = row.message_bytes();
+        let bytes = row.message_bytes(destination.service());
         match batches.last_mut() {
             Some(batch) if batch.len() < MAX_MESSAGES && batch_bytes + bytes <= destination.max_bytes() => {
                 batch.push((index, row));
