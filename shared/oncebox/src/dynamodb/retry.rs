@@ -159,7 +159,7 @@ impl Database {
     }
 
     /// Sends a transaction like [`transact`](Self::transact), and says after a false condition whether an earlier attempt can
-    /// still commit. DynamoDB does not remember the token of a cancelled transaction, so it would evaluate that one anew.
+    /// still commit. DynamoDB evaluates an identical repeat of a cancelled transaction anew.
     pub(crate) async fn transact_noting_doubt(
         &self,
         actions: &[TransactWriteItem],

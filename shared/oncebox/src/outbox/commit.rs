@@ -385,7 +385,7 @@ impl Outbox {
         }
 
         // Another cancellation does not end a doubt. An earlier attempt can still be on its way, and it commits if the item
-        // has changed back by then, because DynamoDB does not remember the token of a cancelled transaction.
+        // has changed back by then, because DynamoDB evaluates an identical repeat of a cancelled transaction anew.
         if is_in_doubt {
             let source = WriteError::Cancelled(reasons).into();
             let source = WriteError::OutcomeUnknown { code: "timeout".to_owned(), source };
