@@ -1,110 +1,23 @@
 //! The message groups in the requests of the real SDK clients.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use oncebox::consumer::{Consumer, Verdict};
 use oncebox::decode;
-use oncebox::operations::{Quarantine, Replay, Selection};
-use oncebox::outbox::Routes;
+use oncebox::operations::{Quarantine, Selection};
 use oncebox::prelude::*;
-use oncebox::relay::{Publisher, Relay, Sweeper};
-use oncebox_testing::{ScriptedTransport, SqsBatch, aws_config, text};
+use oncebox_testing::text;
 use oncebox_tests::Paid;
-use serde_json::{Value, json};
+use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use crate::fixture::{Fixture, entries};
+use crate::fixture::entries;
+use crate::sdk_system::{QUEUES, System, TOPICS, paid, routes};
 
-const QUEUES: &str = "https://sqs.eu-central-1.amazonaws.com/000000000000/";
-const TOPICS: &str = "arn:aws:sns:eu-central-1:000000000000:";
 const AGGREGATE: &str = "Account#a";
 
-/// Sends every event to a fair, a FIFO and a plain destination of each service.
-fn routes() -> Routes {
-    let kinds = [("fair", true), ("ordered.fifo", true), ("plain", false)];
-    let of = |service| kinds.map(|(name, fair)| json!({"to": format!("{service}{name}"), "fair": fair}));
-    let destinations = [of(QUEUES), of(TOPICS)].concat();
-    json!({"*": destinations}).to_string().parse().unwrap()
-}
-
-/// The only message of a request.
-struct Sent {
-    address: String,
-    body: String,
-    group: Option<String>,
-}
-
-impl Sent {
-    fn of(request: &reqwest::Request) -> Self {
-        let body = str::from_utf8(request.body().unwrap().as_bytes().unwrap()).unwrap();
-        let [address, body, group] = if let Ok(json) = serde_json::from_str::<Value>(body) {
-            ["/QueueUrl", "/Entries/0/MessageBody", "/Entries/0/MessageGroupId"]
-                .map(|pointer| Some(json.pointer(pointer)?.as_str()?.to_owned()))
-        } else {
-            let form = reqwest::Url::parse(&format!("form:?{body}")).unwrap();
-            ["TopicArn", ".Message", ".MessageGroupId"]
-                .map(|end| Some(form.query_pairs().find(|(name, _)| name.ends_with(end))?.1.into_owned()))
-        };
-        Self { address: address.unwrap(), body: body.unwrap(), group }
-    }
-}
-
-fn accept(request: &reqwest::Request) -> oncebox::http::Response {
-    let body = if Sent::of(request).address.starts_with(TOPICS) {
-        "<PublishBatchResponse><PublishBatchResult><Successful><member><Id>0</Id></member></Successful>\
-         </PublishBatchResult></PublishBatchResponse>"
-    } else {
-        r#"{"Successful": [{"Id": "0", "MessageId": "m", "MD5OfMessageBody": "0"}], "Failed": []}"#
-    };
-    oncebox::http::Response::new(200, body)
-}
-
-struct System {
-    fixture: Fixture,
-    aws: ScriptedTransport,
-    publisher: Arc<dyn Publisher>,
-    outbox: Outbox,
-    checked_requests: usize,
-}
-
 impl System {
-    fn new() -> Self {
-        let (mut fixture, aws) = (Fixture::new(), ScriptedTransport::default());
-        aws.always(accept);
-        let publisher = oncebox::aws::publisher(&aws_config(aws.clone()));
-        fixture.memory = fixture.memory.table("timers", ["pk", "sk"]);
-        fixture.relay = Relay::new(fixture.database.clone(), publisher.clone(), "outbox", routes()).keep_published(7);
-        let outbox = Outbox::new(fixture.database.clone(), "outbox", "/test").timers("timers");
-        Self { fixture, aws, publisher, outbox, checked_requests: 0 }
-    }
-
-    async fn emit(&self, event: Emit) {
-        self.outbox.commit(Transaction::new().emit(event)).await.unwrap();
-    }
-
-    fn sweeper(&self) -> Sweeper {
-        Sweeper::new(self.fixture.database.clone(), self.publisher.clone(), "outbox", routes())
-    }
-
-    fn replay(&self) -> Replay {
-        Replay::new(self.fixture.database.clone(), self.publisher.clone(), "outbox", routes())
-    }
-
-    async fn deliver(&self, consumer: &Consumer, queue: &str, body: &str, group: Option<&str>) -> Verdict {
-        let batch = SqsBatch::standard(queue).record(&self.fixture.database.new_id().to_string(), body);
-        let batch = group.into_iter().fold(batch, SqsBatch::group).to_json();
-        consumer.process(&batch, self.fixture.deadline(30)).await.unwrap().remove(0).verdict
-    }
-
-    /// Returns the messages since the last call.
-    fn sent(&mut self) -> Vec<Sent> {
-        let sent = Vec::from_iter(self.aws.requests()[self.checked_requests..].iter().map(Sent::of));
-        self.checked_requests += sent.len();
-        sent
-    }
-
     #[track_caller]
     fn assert_fair_group(&mut self, group: &str) {
         let kinds = [("fair", Some(group)), ("ordered.fifo", Some(AGGREGATE)), ("plain", None)];
@@ -112,10 +25,6 @@ impl System {
         let sent = BTreeMap::from_iter(self.sent().into_iter().map(|sent| (sent.address, sent.group)));
         assert_eq!(sent, BTreeMap::from_iter([of(QUEUES), of(TOPICS)].concat()));
     }
-}
-
-fn paid() -> Emit {
-    Emit::new(&Paid { account: "a".into() })
 }
 
 fn of_tenant(tenant: &str) -> Emit {

@@ -2,6 +2,7 @@
 
 mod aws_clients;
 mod direct;
+mod escapes;
 mod extensions;
 mod fair_groups;
 mod fixture;
@@ -14,6 +15,7 @@ mod producer;
 mod publishing;
 mod redrive;
 mod replay;
+mod sdk_system;
 mod settings;
 mod sweeper;
 mod timers;
