@@ -19,3 +19,4 @@ mod sdk_system;
 mod settings;
 mod sweeper;
 mod timers;
+mod unset_fields;

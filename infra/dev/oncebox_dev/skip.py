@@ -5,6 +5,7 @@ import re
 import time
 from contextlib import suppress
 from datetime import UTC, datetime
+from decimal import Decimal
 
 from .clients import Clients, Json
 from .output.changes import UNITS, duration, plain, short_id
@@ -101,7 +102,7 @@ class Skip:
         self._stuck = backlog
 
     def _backlog(self) -> int:
-        unpublished = sum("published_at" not in row for row in self._scan(self._outbox))
+        unpublished = sum(not _is_published(row) for row in self._scan(self._outbox))
         names = ["ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"]
         counts = [self._aws["sqs"].get_queue_attributes(QueueUrl=url, AttributeNames=names) for url in self._names.queues.values()]
         return unpublished + sum(int(each["Attributes"][name]) for each in counts for name in names)
@@ -109,6 +110,11 @@ class Skip:
     def _scan(self, table: str) -> list[Json]:
         pages = self._aws["dynamodb"].get_paginator("scan").paginate(TableName=table, ConsistentRead=True)
         return [plain({"M": item}) for item in pages.search("Items")]
+
+
+def _is_published(row: Json) -> bool:
+    published_at = row.get("published_at")
+    return isinstance(published_at, Decimal) and published_at > 0
 
 
 def _key(timer: Json) -> Json:

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use oncebox::dynamodb::StoreError;
+use oncebox::dynamodb::{Item, StoreError};
 use oncebox::event::Envelope;
 use oncebox::operations::StoredEvent;
 
@@ -45,6 +45,11 @@ impl Row {
         let aggregate = &self.event.aggregate;
         aggregate == text || aggregate.split_once('#').is_some_and(|(_, id)| id == text)
     }
+}
+
+/// Returns whether a row is published, by the relay's rule. Unlike [`StoredEvent`], this also reads an incomplete row.
+pub(crate) fn is_published(row: &Item) -> bool {
+    row.get("published_at").and_then(|time| time.as_n().ok()?.parse().ok()).is_some_and(|time: f64| time > 0.0)
 }
 
 /// Returns the id by which consumers know the event. The row of a timer or of a `Change` has another one as its sort key.

@@ -237,7 +237,8 @@ async fn what_cannot_be_erased_is_named() {
             settings["PENDING_CALLS_TABLE"] = json!("calls");
             settings["TIMERS_TABLE"] = json!("timers");
         } else if call.is("Query", "outbox") {
-            answer.output = page_of([kept("Order#7", "api#kept", None), event(7)]);
+            let unset = event(7).into_iter().chain(item([("sk", text("unset")), ("published_at", text(""))])).collect();
+            answer.output = page_of([kept("Order#7", "api#kept", None), event(7), unset]);
         } else if call.is("Scan", "quarantine") {
             answer.output = page_of(messages);
         } else if call.is("GetItem", "quarantine") {
@@ -261,6 +262,7 @@ async fn what_cannot_be_erased_is_named() {
     let left = report["left"].as_array().unwrap();
     let expected = [
         ("event-7", "not published yet"),
+        ("unset", "not published yet"),
         ("order-api#1", "contains the id"),
         ("order-api#3", "erase '#7'"),
         ("order-api#4", "unknown which are the entity's"),

@@ -36,7 +36,7 @@ pub(crate) mod names {
     pub(crate) const PUBLISHER: &str = "publisher";
     /// For how many days the producer keeps the row after it has published it. Without it, the producer deletes the row.
     pub(crate) const KEEP_DAYS: &str = "keep_days";
-    /// Epoch milliseconds. Only rows that are kept after publication have it.
+    /// Epoch milliseconds. A number above 0 marks a row that is kept after its publication.
     pub(crate) const PUBLISHED_AT: &str = "published_at";
     /// Epoch seconds: the table's TTL attribute, which only published rows have.
     pub(crate) const EXPIRES_AT: &str = "expires_at";
@@ -108,6 +108,11 @@ impl Row {
         }
     }
 
+    /// Returns when a kept row was published. Other languages write an unset time as NULL, as an empty text or as 0.
+    pub(crate) fn published_at(attributes: &impl Attributes) -> Option<i64> {
+        attributes.number::<f64>(names::PUBLISHED_AT).filter(|time| *time > 0.0).map(|time| time as i64)
+    }
+
     /// Reads a row from the table, or returns the name of a missing attribute.
     pub(crate) fn from_item(item: &Item) -> Result<Self, &'static str> {
         let addresses = item.get(names::ACCEPTED).and_then(|value| value.as_l().ok());
@@ -126,7 +131,7 @@ impl Row {
             route: required(names::ROUTE)?,
             event_type: required(names::EVENT_TYPE)?,
             sequence: attributes.number(names::SEQUENCE),
-            region: optional(names::REGION),
+            region: optional(names::REGION).filter(|region| !region.is_empty()),
             created_at: attributes.number(names::CREATED_AT).unwrap_or_default(),
             accepted: None,
             stream_position: optional(names::STREAM_POSITION),

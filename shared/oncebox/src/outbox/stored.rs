@@ -46,7 +46,7 @@ impl StoredEvent {
             key: event.as_ref().map(Envelope::key),
             occurred_at,
             created_at: row.written_at().or(occurred_at).map(Timestamp::as_millisecond).unwrap_or_default(),
-            published_at: item.number(names::PUBLISHED_AT),
+            published_at: Row::published_at(item),
             accepted: row.accepted.unwrap_or_default(),
             aggregate: row.aggregate,
             event_id: row.event_id,

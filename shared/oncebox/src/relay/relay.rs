@@ -14,7 +14,7 @@ use super::table::{Finished, OutboxTable};
 use super::{InvocationError, Publisher};
 use crate::dynamodb::Database;
 use crate::lambda;
-use crate::outbox::{DIRECT_TIME, Destination, Routes, Row, names};
+use crate::outbox::{DIRECT_TIME, Destination, Routes, Row};
 use crate::quarantine::table::Quarantine;
 use crate::telemetry::Metrics;
 use crate::time::Deadline;
@@ -225,7 +225,7 @@ impl Relay {
         match tokio::time::timeout(deadline.remaining(database.now()), database.get(&self.table.name, row.key())).await
         {
             Ok(Ok(None)) => StoredRow::Deleted,
-            Ok(Ok(Some(item))) if item.contains_key(names::PUBLISHED_AT) => StoredRow::Published,
+            Ok(Ok(Some(item))) if Row::published_at(&item).is_some() => StoredRow::Published,
             Ok(Ok(Some(item))) => {
                 Row::from_item(&item).map_or(StoredRow::Unknown, |row| StoredRow::Unpublished(row.into()))
             }

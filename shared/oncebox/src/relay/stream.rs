@@ -6,7 +6,7 @@ use serde::de::MapAccess;
 use crate::dynamodb::attributes::Attributes;
 use crate::json::{self, FromFields, Lenient};
 use crate::lambda::InvocationError;
-use crate::outbox::{Row, names};
+use crate::outbox::Row;
 use crate::telemetry::redacted_message;
 
 const NEEDED_SOURCE: &str = "the DynamoDB stream of the outbox table";
@@ -151,7 +151,7 @@ fn change(record: &RecordJson<'_>) -> RowChange {
             "the record has no NewImage; set the table's StreamViewType to NEW_IMAGE".to_owned(),
         );
     }
-    if image.attribute(names::PUBLISHED_AT).is_some() {
+    if Row::published_at(image).is_some() {
         return RowChange::Ignored;
     }
     match Row::read(image) {

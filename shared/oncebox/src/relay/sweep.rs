@@ -274,7 +274,7 @@ impl Sweep<'_> {
     fn read_rows(&mut self, items: Vec<Item>, now: Timestamp) -> Vec<Row> {
         let swept = &mut self.swept;
         let mut rows = Vec::new();
-        for item in items.into_iter().filter(|item| !item.contains_key(names::PUBLISHED_AT)) {
+        for item in items.into_iter().filter(|item| Row::published_at(item).is_none()) {
             let row = match Row::from_item(&item) {
                 Ok(row) => row,
                 Err(attribute) => {

@@ -20,6 +20,8 @@ use crate::quarantine::{QuarantinedMessage, Reason};
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
 
+/// Agrees with [`Row::published_at`], because a comparison is false for a missing attribute and for one of another type.
+const IS_UNPUBLISHED: &str = "attribute_exists(pk) AND NOT published_at > :zero";
 /// How long the rows of one invocation or page can wait for the quarantine table.
 const QUARANTINE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long one invocation can take to store the order of its rows.
@@ -232,7 +234,7 @@ impl OutboxTable {
             // If published rows are kept, the sweeper finds only rows with this attribute, which another producer can
             // forget.
             .set(names::PENDING, string(&publication.row.aggregate))
-            .only_if("attribute_exists(pk) AND attribute_not_exists(published_at)", [])
+            .only_if(IS_UNPUBLISHED, [(":zero", number(0))])
             .build(&self.name, publication.row.key())
     }
 
@@ -291,7 +293,8 @@ impl OutboxTable {
         let delete = Delete::builder()
             .table_name(&*self.name)
             .set_key(Some(row.key()))
-            .condition_expression("attribute_exists(pk) AND attribute_not_exists(published_at)")
+            .condition_expression(IS_UNPUBLISHED)
+            .expression_attribute_values(":zero", number(0))
             .build()
             .map_err(|error| error.to_string())?;
         actions.push(TransactWriteItem::builder().delete(delete).build());

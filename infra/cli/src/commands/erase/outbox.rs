@@ -5,7 +5,7 @@ use oncebox::operations::StoredEvent;
 
 use super::{Eraser, Payload, Plan, Write};
 use crate::deployment::entity::{split, text};
-use crate::deployment::outbox::id_of;
+use crate::deployment::outbox::{id_of, is_published};
 use crate::failure::Failure;
 
 pub(super) struct KeptRow {
@@ -21,7 +21,7 @@ impl Eraser<'_> {
             plan.kinds.insert(split(&pk).0.to_owned());
             let id = StoredEvent::read(&row).map_or_else(|| sk.clone(), |event| id_of(&event));
             let payload = Payload { place: "outbox".to_owned(), id, event_type, ..Payload::default() };
-            if row.contains_key("published_at") {
+            if is_published(&row) {
                 let payload = Payload { note: "published; cannot be replayed any more".to_owned(), ..payload };
                 plan.writes.push((payload, Write::Row(KeptRow { table: table.to_owned(), pk, sk })));
             } else {
@@ -40,7 +40,8 @@ impl Eraser<'_> {
             .key("pk", AttributeValue::S(pk.clone()))
             .key("sk", AttributeValue::S(sk.clone()))
             // A person can have made the row unpublished again.
-            .condition_expression("attribute_not_exists(pk) OR attribute_exists(published_at)");
+            .condition_expression("attribute_not_exists(pk) OR published_at > :zero")
+            .expression_attribute_values(":zero", AttributeValue::N("0".to_owned()));
         let delete = TransactWriteItem::builder().delete(delete.build().map_err(Failure::of(&action))?).build();
         let token = self.aws.database.new_id().to_string();
         self.aws.database.store().transact(vec![delete], &token).await.map_err(Failure::of(action))

@@ -11,6 +11,7 @@ use crate::deployment::address::Address;
 use crate::deployment::aws::Aws;
 use crate::deployment::logs::{self, FailedAttempt};
 use crate::deployment::metrics::{Metric, Metrics};
+use crate::deployment::outbox::is_published;
 use crate::deployment::queue::{self, Queue};
 use crate::deployment::reader::Reader;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, Mapping, Setting, System};
@@ -65,7 +66,7 @@ async fn outbox(aws: &Aws, system: &System, metrics: Option<&Metrics>, table: &s
     let (mut unpublished, mut oldest) = (0, None);
     let (mut unreadable, mut first_unreadable) = (0, None);
     while let Some(rows) = reader.next().await.map_err(Failure::of(format!("read the outbox {table}")))? {
-        for item in rows.iter().filter(|item| !item.contains_key("published_at")) {
+        for item in rows.iter().filter(|item| !is_published(item)) {
             let Some(event) = StoredEvent::read(item) else {
                 unreadable += 1;
                 let key =
