@@ -57,15 +57,15 @@ impl<'a> Condition<'a> {
                 let number = number.as_f64()?;
                 all(bounds.iter().map(|(allowed, bound)| Some(allowed.contains(&compare(number, *bound, dialect)?))))
             }
-            // SNS documents that such a value does not meet `true`, but not whether it meets `false`.
-            (Self::Exists(false), _) if is_empty_for_sns => None,
+            // SNS documents that such a value does not meet `true`, but has been recorded to deliver it. It does not document `false`.
+            (Self::Exists(_), _) if is_empty_for_sns => None,
             (Self::Numeric(_), _) | (Self::Exists(false), _) => Some(false),
             // EventBridge takes null for a value like any other. SNS does not say.
             (Self::AnythingBut(_), Value::Null) if dialect == Dialect::Sns => None,
             (Self::AnythingBut(excluded), _) => {
                 any(excluded.iter().map(|one| one.holds(value, dialect))).map(|is_excluded| !is_excluded)
             }
-            (Self::Exists(true), _) => Some(!is_empty_for_sns),
+            (Self::Exists(true), _) => Some(true),
         }
     }
 }

@@ -36,7 +36,10 @@ impl Message {
     pub(crate) fn of_type(tested: Tested<'_>, event_type: &str, aggregate_type: &str) -> Self {
         let body = || without_empty([("type", event_type), ("aggregatetype", aggregate_type)]);
         match tested {
-            Tested::Attributes => Self::partial(Dialect::Sns, without_empty(types(event_type, aggregate_type))),
+            Tested::Attributes => {
+                let known = types(event_type, aggregate_type).into_iter().filter(|(_, value)| !has_escapes(value));
+                Self::partial(Dialect::Sns, without_empty(known))
+            }
             Tested::Body => Self::partial(Dialect::Sns, body()),
             Tested::BusEvent(_) => {
                 Self::partial(Dialect::EventBridge, json!({"detail-type": event_type, "detail": body()}))
@@ -48,9 +51,13 @@ impl Message {
 fn attributes(event: &StoredEvent, aggregate_type: &str) -> Option<Message> {
     let extensions = Envelope::parse(&event.body).ok()?.extensions;
     let all = || types(&event.event_type, aggregate_type).into_iter().chain(extensions.attributes());
-    // SNS wants these characters escaped twice, and does not document what it compares otherwise.
-    let unknown: Vec<&str> = all().filter(|(_, value)| value.contains(['"', '\\'])).map(|(name, _)| name).collect();
+    let unknown: Vec<&str> = all().filter(|(_, value)| has_escapes(value)).map(|(name, _)| name).collect();
     Some(Message::new(Dialect::Sns, without_empty(all()), &unknown))
+}
+
+/// Returns whether an attribute reaches SNS with escapes. SNS does not document how a filter compares those.
+fn has_escapes(value: &str) -> bool {
+    value.contains(|character| matches!(character, '"' | '\\' | ..' ' | '\u{10000}'..))
 }
 
 fn bus_event(event: &StoredEvent, bus: &str) -> Option<Message> {

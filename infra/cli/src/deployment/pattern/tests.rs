@@ -83,8 +83,8 @@ fn where_an_emulator_differs_the_documentation_of_aws_decides() {
 #[test]
 fn the_services_differ_in_empty_values_and_in_numbers() {
     for (condition, value, expected) in [
-        (json!({"exists": true}), json!(null), [NO, YES]),
-        (json!({"exists": true}), json!(""), [NO, YES]),
+        (json!({"exists": true}), json!(null), [UNKNOWN, YES]),
+        (json!({"exists": true}), json!(""), [UNKNOWN, YES]),
         (json!({"exists": false}), json!(null), [UNKNOWN, NO]),
         (json!({"exists": false}), json!(""), [UNKNOWN, NO]),
         (json!({"anything-but": "a"}), json!(null), [UNKNOWN, YES]),

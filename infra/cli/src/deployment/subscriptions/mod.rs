@@ -275,6 +275,20 @@ mod tests {
     }
 
     #[test]
+    fn a_filter_on_an_escaped_value_has_no_known_answer() {
+        for (value, expected) in [("a\"", None), ("a\\n", None), ("a\tb", None), ("🙂", None), ("Mü 雪", Some(true))]
+        {
+            let event = json!({
+                "specversion": "1.0", "id": "1", "source": "/shop", "type": "Placed", "tenant": value, "messageattributes": "tenant",
+            });
+            let event = stored(&event.to_string());
+            assert_eq!(on_attributes(json!({"tenant": [value]})).accepts(&event), expected, "{value}");
+            assert_eq!(on_attributes(json!({"event_type": [value]})).accepts_type(value, "Order"), expected, "{value}");
+            assert_eq!(on_attributes(json!({"event_type": ["Placed"]})).accepts(&event), Some(true), "{value}");
+        }
+    }
+
+    #[test]
     fn of_a_body_that_cannot_be_read_only_the_types_are_known() {
         let event = stored("{");
         assert_eq!(on_attributes(json!({"event_type": ["Paid"]})).accepts(&event), Some(false));
