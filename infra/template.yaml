@@ -436,6 +436,13 @@ Resources:
     Namespace: AWS/SNS, MetricName: NumberOfNotificationsFailed, Dimensions: [{ Name: TopicName, Value: !GetAtt OrdersTopic.TopicName }],
     Statistic: Sum, Period: 300,
     EvaluationPeriods: 1, ComparisonOperator: GreaterThanThreshold, Threshold: 0, TreatMissingData: notBreaching } }
+  # SNS does not count these events as failed, and sends them to no dead-letter queue.
+  InvalidAttributesAlarm: { Type: AWS::CloudWatch::Alarm, Properties: {
+    AlarmDescription: 'SNS dropped an event because of an invalid message attribute. Update its publisher. Run: oncebox reconcile',
+    AlarmActions: !If [HasAlarmTopic, [!Ref AlarmTopicArn], !Ref AWS::NoValue],
+    Namespace: AWS/SNS, MetricName: NumberOfNotificationsFilteredOut-InvalidAttributes,
+    Dimensions: [{ Name: TopicName, Value: !GetAtt OrdersTopic.TopicName }], Statistic: Sum, Period: 300,
+    EvaluationPeriods: 1, ComparisonOperator: GreaterThanThreshold, Threshold: 0, TreatMissingData: notBreaching } }
   # A forged event would be applied like any other. These policies therefore deny sending to everybody else in the account, even
   # to roles whose own policies allow it.
   OnlyPublishersMayPublish:

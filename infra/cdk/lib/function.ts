@@ -169,6 +169,14 @@ export function createDeliveryAlarm(scope: Construct, id: string, topic: sns.ITo
   return createAlarm(scope, id, topic, failed, 0, `SNS ${NOT_DELIVERED}`);
 }
 
+/** Creates an alarm for events with an attribute that filters cannot read. SNS does not count them as failed. */
+export function createInvalidAttributesAlarm(scope: Construct, id: string, topic: sns.ITopic | undefined, TopicName: string): void {
+  const metricName = 'NumberOfNotificationsFilteredOut-InvalidAttributes';
+  const dropped = new cloudwatch.Metric({ namespace: 'AWS/SNS', metricName, dimensionsMap: { TopicName }, statistic: 'Sum' });
+  const why = 'SNS dropped an event because of an invalid message attribute. Update its publisher. Run: oncebox reconcile';
+  createAlarm(scope, id, topic, dropped, 0, why);
+}
+
 /** Creates an alarm for events that a rule cannot deliver. Its metrics name the bus, unless that is the default one. */
 export function createRuleAlarm(scope: Construct, id: string, topic: sns.ITopic | undefined, RuleName: string, EventBusName?: string): void {
   const dimensionsMap = { ...(EventBusName && { EventBusName }), RuleName };

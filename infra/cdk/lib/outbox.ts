@@ -20,6 +20,7 @@ import {
   createDeadLetterAlarm,
   createDeliveryAlarm,
   createFunction,
+  createInvalidAttributesAlarm,
   denyOthers,
   IN_TRANSACTION,
   keepAfterSwitch,
@@ -583,6 +584,7 @@ export class Outbox extends Construct {
       const alarm = createDeliveryAlarm(this, `DeliveryAlarm${index || ''}`, topic, each.topicName);
       // During a switch, the old queues can lose their policy before the relay has the new topic.
       if (each.fifo) keepAfterSwitch(alarm, `${Names.uniqueResourceName(alarm, { maxLength: 250 })}-fifo`);
+      createInvalidAttributesAlarm(this, `InvalidAttributesAlarm${index || ''}`, topic, each.topicName);
     }
   }
 

@@ -97,7 +97,8 @@ class Routes(unittest.TestCase):
 
     def test_routes_to_new_resources_and_to_a_consumer_form_no_cycle(self):
         self.assertEqual([each for each in errors(self.planned) if each.get("range", {}).get("filename") != "wrong.tf.json"], [])
-        self.assertIn('module.outbox.module.alarms.aws_cloudwatch_metric_alarm.this["delivery-0"]', changes(self.planned))
+        for alarm in ("delivery-0", "invalid-attributes-0"):
+            self.assertIn(f'module.outbox.module.alarms.aws_cloudwatch_metric_alarm.this["{alarm}"]', changes(self.planned))
 
     def test_a_consumer_has_the_alarm_on_mistakes_only_without_the_outbox(self):
         owners = {each.split(".")[1] for each in changes(self.planned) if each.endswith('["mistakes"]')}

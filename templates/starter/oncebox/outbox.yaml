@@ -508,6 +508,15 @@ Resources:
       Dimensions: [{ Name: TopicName, Value: !If [IsFifo, !GetAtt FifoTopic.TopicName, !GetAtt EventsTopic.TopicName] }],
       Statistic: Sum, ComparisonOperator: GreaterThanThreshold, Threshold: 0, Period: 300, EvaluationPeriods: 1,
       TreatMissingData: notBreaching, AlarmActions: [!Ref AlarmTopic] }
+  # SNS does not count these events as failed, and sends them to no dead-letter queue.
+  InvalidAttributesAlarm:
+    Type: AWS::CloudWatch::Alarm
+    Properties: {
+      AlarmDescription: 'SNS dropped an event because of an invalid message attribute. Update its publisher. Run: oncebox reconcile',
+      Namespace: AWS/SNS, MetricName: NumberOfNotificationsFilteredOut-InvalidAttributes,
+      Dimensions: [{ Name: TopicName, Value: !If [IsFifo, !GetAtt FifoTopic.TopicName, !GetAtt EventsTopic.TopicName] }],
+      Statistic: Sum, ComparisonOperator: GreaterThanThreshold, Threshold: 0, Period: 300, EvaluationPeriods: 1,
+      TreatMissingData: notBreaching, AlarmActions: [!Ref AlarmTopic] }
   # Write the alarms of further RouteTopics yourself.
   RouteDeliveryAlarm:
     Type: AWS::CloudWatch::Alarm
@@ -515,6 +524,15 @@ Resources:
     Properties: {
       AlarmDescription: 'SNS could not deliver an event, which is lost unless a dead-letter queue has it. Run: oncebox doctor',
       Namespace: AWS/SNS, MetricName: NumberOfNotificationsFailed,
+      Dimensions: [{ Name: TopicName, Value: !Select [5, !Split [':', !Join ['', [!Select [0, !Ref RouteTopics], ':::::']]]] }],
+      Statistic: Sum, ComparisonOperator: GreaterThanThreshold, Threshold: 0, Period: 300, EvaluationPeriods: 1,
+      TreatMissingData: notBreaching, AlarmActions: [!Ref AlarmTopic] }
+  RouteInvalidAttributesAlarm:
+    Type: AWS::CloudWatch::Alarm
+    Condition: HasRouteTopics
+    Properties: {
+      AlarmDescription: 'SNS dropped an event because of an invalid message attribute. Update its publisher. Run: oncebox reconcile',
+      Namespace: AWS/SNS, MetricName: NumberOfNotificationsFilteredOut-InvalidAttributes,
       Dimensions: [{ Name: TopicName, Value: !Select [5, !Split [':', !Join ['', [!Select [0, !Ref RouteTopics], ':::::']]]] }],
       Statistic: Sum, ComparisonOperator: GreaterThanThreshold, Threshold: 0, Period: 300, EvaluationPeriods: 1,
       TreatMissingData: notBreaching, AlarmActions: [!Ref AlarmTopic] }

@@ -3,9 +3,14 @@ locals {
     description = "SNS could not deliver an event, which is lost unless a dead-letter queue has it. Run: oncebox doctor"
     namespace   = "AWS/SNS", metric = "NumberOfNotificationsFailed", statistic = "Sum"
   }
-  route_alarms = { for index, arn in local.arns.topic :
-    "delivery-${index}" => merge(local.delivery_alarm, { dimensions = { TopicName = regex("[^:]*$", arn) } })
+  attributes_alarm = {
+    description = "SNS dropped an event because of an invalid message attribute. Update its publisher. Run: oncebox reconcile"
+    namespace   = "AWS/SNS", metric = "NumberOfNotificationsFilteredOut-InvalidAttributes", statistic = "Sum"
   }
+  route_alarms = merge([for index, arn in local.arns.topic : {
+    "delivery-${index}"           = merge(local.delivery_alarm, { dimensions = { TopicName = regex("[^:]*$", arn) } })
+    "invalid-attributes-${index}" = merge(local.attributes_alarm, { dimensions = { TopicName = regex("[^:]*$", arn) } })
+  }]...)
 }
 
 module "alarms" {
@@ -36,6 +41,8 @@ module "alarms" {
     }
     # A key that SNS cannot use blocks a queue and its dead-letter queue, so no other alarm notices it.
     delivery = merge(local.delivery_alarm, { dimensions = { TopicName = local.topic_name } })
+    # SNS does not count these events as failed, and sends them to no dead-letter queue.
+    invalid-attributes = merge(local.attributes_alarm, { dimensions = { TopicName = local.topic_name } })
     relay-delay = {
       description = "The relay is more than a minute behind the stream. Run: oncebox status"
       namespace   = "AWS/Lambda", metric = "IteratorAge", dimensions = { FunctionName = module.relay.name }
