@@ -51,8 +51,8 @@ def depth(aws: Clients, queue: str) -> int:
     return sum(int(found.get(name, 0)) for name in names)
 
 
-def subscribe_queue(aws: Clients, name: str, topic: str) -> str:
-    """Creates a queue that gets every message of a topic, and returns its URL. A message that was read stays invisible."""
+def subscribe_queue(aws: Clients, name: str, topic: str, **settings: str) -> str:
+    """Creates a queue whose subscription has these settings, and returns its URL. A message that was read stays invisible."""
     allow = {
         "Effect": "Allow",
         "Principal": {"Service": "sns.amazonaws.com"},
@@ -63,5 +63,5 @@ def subscribe_queue(aws: Clients, name: str, topic: str) -> str:
     attributes = {"VisibilityTimeout": "43200", "Policy": json.dumps({"Version": "2012-10-17", "Statement": [allow]})}
     url: str = aws["sqs"].create_queue(QueueName=name, Attributes=attributes)["QueueUrl"]
     arn = aws["sqs"].get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"]
-    aws["sns"].subscribe(TopicArn=topic, Protocol="sqs", Endpoint=arn, Attributes={"RawMessageDelivery": "true"})
+    aws["sns"].subscribe(TopicArn=topic, Protocol="sqs", Endpoint=arn, Attributes={"RawMessageDelivery": "true"} | settings)
     return url

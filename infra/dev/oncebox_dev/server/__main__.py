@@ -17,6 +17,7 @@ from . import (
     metrics,
     openapi,
     resource_settings,
+    sns_attributes,
     sns_filters,
     sns_groups,
     sns_sizes,
@@ -33,6 +34,7 @@ if __name__ == "__main__":
     openapi.install()
     cors.install()
     resource_settings.install()
+    sns_attributes.install()
     sns_filters.install()
     sns_groups.install()
     sns_sizes.install()
