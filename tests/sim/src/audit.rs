@@ -155,7 +155,7 @@ fn waiting(world: &World) -> BTreeSet<(Subscriber, String)> {
         messages.map(move |message| (subscriber, message.event.to_string()))
     });
     let rows = world.tables.items("outbox");
-    let rows = rows.iter().filter(|row| !row.contains_key("published_at"));
+    let rows = rows.iter().filter(|row| !row.get("published_at").is_some_and(|time| time.is_n()));
     let timers = timer_audit::due_soon(world).into_iter().map(|event| (Subscriber::Receipts, event));
     queued.chain(rows.flat_map(unpublished)).chain(timers).collect()
 }

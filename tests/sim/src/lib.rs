@@ -51,6 +51,7 @@ mod restores;
 mod run;
 mod shrink;
 mod sns;
+mod sns_attributes;
 mod sqs;
 mod stalls;
 mod streams;

@@ -16,6 +16,7 @@ use crate::mutants::Mutant;
 use crate::network::Network;
 use crate::producer::Order;
 use crate::sns::{Outgoing, publish};
+use crate::sns_attributes::Treatment;
 use crate::sqs::Message;
 use crate::streams::Record;
 use crate::topology::{Subscriber, Topic};
@@ -220,6 +221,7 @@ impl NaiveRelay {
             _ => {}
         }
         let message = Outgoing {
+            treatment: Treatment::Delivers,
             body: body.to_string().into(),
             group_id: string(row, "pk").to_owned(),
             deduplication_id: string(row, "sk").to_owned(),
@@ -255,6 +257,7 @@ pub(crate) async fn place(world: &Arc<World>, order: &Order) -> bool {
             "sequence": sequence.to_string(), "data": fact,
         });
         let message = Outgoing {
+            treatment: Treatment::Delivers,
             body: body.to_string().into(),
             group_id: fact.account.clone(),
             deduplication_id: fact.name.clone(),

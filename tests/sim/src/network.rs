@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
+use aws_sdk_dynamodb::types::{AttributeValue, Put, TransactWriteItem, Update};
 use futures::future::BoxFuture;
 use oncebox::dynamodb::{CancelCode, CancelReason, Item, Page, Query, Store, StoreError, WriteError};
 
@@ -135,9 +135,23 @@ fn charge(world: &World, actions: &[TransactWriteItem], items: &[String]) -> Res
     writes.extend(partitions.iter().map(|(_, name)| (name.as_str(), 1, true)));
     lock(&world.write_units).charge(&writes, world.now()).map_err(|throttled| {
         let throttled = throttled.checked_sub(actions.len()).map_or(throttled, |partition| partitions[partition].0);
-        let code = |position| if position == throttled { CancelCode::ThrottlingError } else { CancelCode::None };
-        WriteError::Cancelled((0..actions.len()).map(code).map(CancelReason::new).collect())
+        if varies_answer(world) {
+            RequestError::new(Failure::Throttles)
+        } else {
+            throttled_at(throttled, actions.len())
+        }
     })
+}
+
+/// DynamoDB throttles a transaction with a reason for each action, or with a plain error. Runs that measure get the reasons
+/// for an item's limit, and the plain error for a fault. The others get either answer for both.
+fn varies_answer(world: &World) -> bool {
+    !world.plan.is_measured() && fastrand::bool()
+}
+
+fn throttled_at(throttled: usize, actions: usize) -> WriteError {
+    let code = |position| if position == throttled { CancelCode::ThrottlingError } else { CancelCode::None };
+    WriteError::Cancelled((0..actions).map(code).map(CancelReason::new).collect())
 }
 
 impl Store for Network {
@@ -151,10 +165,21 @@ impl Store for Network {
         if self.0.mutant == Some(Mutant::DeleteTimerFirst) && fires && fastrand::u8(..10) == 0 {
             actions.truncate(1);
         }
+        if self.0.has_unset_fields() {
+            let puts = actions.iter_mut().filter_map(|action| action.put.as_mut());
+            for put in puts.filter(|put| put.table_name == "outbox") {
+                put.item.insert("published_at".to_owned(), AttributeValue::Null(true));
+            }
+        }
         let (world, token) = (Arc::clone(&self.0), token.to_owned());
         world.transactions_sent.fetch_add(1, Ordering::Relaxed);
         let items: Vec<_> = actions.iter().map(item_of).collect();
         let failure = self.write_failure(&items);
+        if failure == Some(Failure::Throttles) && varies_answer(&world) {
+            let throttled =
+                items.iter().position(|item| is_hot(item)).unwrap_or_else(|| fastrand::usize(..items.len()));
+            return self.send(latency::TRANSACTION, None, async move { Err(throttled_at(throttled, items.len())) });
+        }
         // A refusal takes as long as a commit.
         let held = if matches!(failure, Some(Failure::Refuses | Failure::Throttles)) { 0 } else { latency::ITEMS_HELD };
         self.send(latency::TRANSACTION - held, failure, async move {

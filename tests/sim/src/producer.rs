@@ -15,6 +15,7 @@ use crate::lambda::run;
 use crate::naive;
 use crate::plan::{Plan, Target};
 use crate::requests;
+use crate::sns_attributes::TENANTS;
 use crate::timers::{Command, Sender};
 use crate::topology::Topic;
 use crate::world::{World, pause};
@@ -118,7 +119,12 @@ impl Order {
         for (topic, sequence, fact) in self.events() {
             let event =
                 if topic == Topic::Orders { Emit::new(&OrderPlaced(fact)) } else { Emit::new(&BalanceMoved(fact)) };
-            let event = if world.has_tenants() { event.extension("fairgroup", &self.fact.account) } else { event };
+            let tenant = TENANTS[usize::try_from(self.number).unwrap() % TENANTS.len()];
+            let event = if world.has_tenants() {
+                event.extension("fairgroup", &self.fact.account).attribute("tenant", tenant)
+            } else {
+                event
+            };
             transaction = transaction.emit(event.sequence(sequence));
         }
         transaction

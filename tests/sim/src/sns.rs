@@ -13,6 +13,7 @@ use crate::events::{Poison, fact};
 use crate::latency::{self, about};
 use crate::plain_json;
 use crate::plan::{Failure, Target};
+use crate::sns_attributes::Treatment;
 use crate::topology::{Subscriber, Topic};
 use crate::world::{World, millis, pause, random};
 
@@ -25,6 +26,7 @@ pub(crate) struct Outgoing {
     pub(crate) body: Arc<str>,
     pub(crate) group_id: String,
     pub(crate) deduplication_id: String,
+    pub(crate) treatment: Treatment,
 }
 
 impl Publisher for Topics {
@@ -42,6 +44,7 @@ impl Publisher for Topics {
             body: message.body.as_str().into(),
             group_id: message.group_id.clone(),
             deduplication_id: message.deduplication_id.clone(),
+            treatment: topic.map_or(Treatment::Delivers, |_| Treatment::of(destination, message)),
         });
         if let Some(topic) = topic {
             return Box::pin(publish(&self.0, topic, messages.collect()));
@@ -92,8 +95,10 @@ async fn accept(world: &World, topic: Topic, messages: &[Outgoing]) -> Vec<Resul
     for message in messages {
         results.push(if failure == Some(Failure::Throttles) {
             fail("Throttled")
-        } else if is_rejected(&message.body) {
+        } else if is_rejected(&message.body) || message.treatment == Treatment::Refuses {
             Err(PublishError::Rejected("InvalidParameter".to_owned()))
+        } else if message.treatment == Treatment::Drops {
+            Ok(())
         } else {
             copy(world, topic, message, failure == Some(Failure::Repeats));
             Ok(())
@@ -108,7 +113,7 @@ async fn accept(world: &World, topic: Topic, messages: &[Outgoing]) -> Vec<Resul
 
 /// Sends a message to each queue. SNS retries for as long as a queue cannot be reached.
 fn copy(world: &World, topic: Topic, message: &Outgoing, is_repeated: bool) {
-    let Outgoing { body, group_id, deduplication_id } = message;
+    let Outgoing { body, group_id, deduplication_id, .. } = message;
     let event = fact(body).map(|fact| fact.name).unwrap_or_default();
     world.note(&event, None, || format!("published to {topic:?}"));
     let subscribers = Subscriber::ALL.into_iter().filter(|subscriber| world.is_subscribed(*subscriber));

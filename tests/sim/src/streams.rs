@@ -135,6 +135,7 @@ pub(crate) async fn sweep(world: Arc<World>) {
 pub(crate) fn stream_event(batch: &[Record]) -> String {
     let attribute = |value: &AttributeValue| match value {
         AttributeValue::N(number) => json!({ "N": number }),
+        AttributeValue::Null(_) => json!({ "NULL": true }),
         other => json!({ "S": other.as_s().unwrap() }),
     };
     let records = batch.iter().map(|record| {

@@ -163,6 +163,11 @@ impl World {
         !self.plan.is_measured() && self.mutant.is_none() && self.plan.seed % 5 < 3
     }
 
+    /// Returns whether new outbox rows have `published_at` as NULL, as other languages write them.
+    pub(crate) fn has_unset_fields(&self) -> bool {
+        !self.plan.is_measured() && self.mutant.is_none() && self.plan.seed % 7 < 3
+    }
+
     /// Returns whether orders also schedule and cancel timers.
     pub(crate) fn has_timers(&self) -> bool {
         !self.plan.is_measured() && self.mutant.is_none_or(Mutant::concerns_timers)
