@@ -23,6 +23,7 @@ from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError, 
 from oncebox_dev.binaries import Binaries
 from oncebox_dev.clients import Clients, clients
 from oncebox_dev.stack import Names
+from probes_of_attributes import Escapes
 from probes_of_behaviour import AfterDemo, FunctionUrl, Transactions
 from probes_of_updates import Fifo, Filters
 from stack import delete_stack, deploy, failures, remove
@@ -52,10 +53,10 @@ The demo runs in account {account}, Region {region}, as {caller}. It creates:
   stack {stack}-filters    the same with the settings of the starter, to try updates and their rollback
   stack {stack}            the functions, tables, queues, topic and alarms of infra/template.yaml
   stack {stack}-providers  a payment and a mail provider, which everybody who knows their address can call
-  a bucket for each stack, and the queue {stack}-audit
+  a bucket for each stack, and the queues {stack}-audit and {stack}-probes-escapes
 
 At the end it deletes them. AWS itself keeps metrics and backups of the deleted tables for a time, without a charge. With 200 orders, expect
-up to two hours and less than 0.50 USD, estimated from list prices. If this process is killed, delete the stacks, the buckets and the queue yourself.
+up to two hours and less than 0.50 USD, estimated from list prices. If this process is killed, delete the stacks, the buckets and the queues yourself.
 It writes its results to {report}, and sends them nowhere.
 """
 
@@ -137,7 +138,7 @@ def running(binaries: Path | None, parameters: dict[str, str], variables: list[t
 
     with network.patient(aws), removed_afterwards(aws, stacks, report.cleaned_up, region):
         if names := nested_applications(probed, platform, "the nested applications deploy"):
-            for kind in (probes.Probes, Transactions, FunctionUrl):
+            for kind in (probes.Probes, Escapes, Transactions, FunctionUrl):
                 ask(f"the other probes of {kind.__name__} run", kind(aws, names, patience).results)
 
         # The audit matters most, so it comes before the slow updates. They do not depend on it.
@@ -262,8 +263,9 @@ def deletions(stacks: list[str], prefix: str, region: str) -> Iterator[str]:
         yield f"{cli} cloudformation delete-stack --stack-name {stack}"
         yield f"{cli} cloudformation wait stack-delete-complete --stack-name {stack}"
         yield f"{cli} s3 rb s3://{stack} --force"
-    queue = f"{cli} sqs get-queue-url --queue-name {prefix}-audit --output text"
-    yield f'url=$({queue}) && {cli} sqs delete-queue --queue-url "$url"'
+    for name in ("audit", "probes-escapes"):
+        queue = f"{cli} sqs get-queue-url --queue-name {prefix}-{name} --output text"
+        yield f'url=$({queue}) && {cli} sqs delete-queue --queue-url "$url"'
     logs = f"{cli} logs describe-log-groups --log-group-name-prefix /aws/lambda/{prefix}- --query 'logGroups[].logGroupName' --output text"
     yield f'for name in $({logs}); do {cli} logs delete-log-group --log-group-name "$name"; done'
 

@@ -22,7 +22,13 @@ class KnownFault(str):
     """A problem that AWS is known to have, and that the manual describes. It does not fail the check."""
 
 
+class Observation(str):
+    """An answer on which oncebox does not rely. It does not fail the check."""
+
+
 def verdict(problem: str) -> str:
+    if isinstance(problem, Observation):
+        return "noted"
     return "known" if isinstance(problem, KnownFault) else "FAILED" if problem else "ok"
 
 

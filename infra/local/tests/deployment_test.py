@@ -18,6 +18,7 @@ from oncebox_dev.binaries import Binaries
 from oncebox_dev.clients import clients, depth, invoke
 from oncebox_dev.emulator import Emulator
 from oncebox_dev.template import Template
+from probes_of_attributes import Escapes
 from stack import deploy, remove
 from up import PARAMETERS
 
@@ -45,6 +46,7 @@ class Deployment(unittest.TestCase):
         with contextlib.redirect_stdout(io.StringIO()) as printed, self.assertRaisesRegex(RuntimeError, "7 of the probes failed"):
             probes.run(self.aws, names, patience=0)
         self.assertIn("FAILED  a transaction with another consumer's inbox row is denied: it was allowed", printed.getvalue())
+        self.assertEqual([probes.verdict(problem) for _, problem in Escapes(self.aws, names, 0).results()], ["FAILED", "noted"])
 
     def test_the_clean_up_continues_after_a_queue_that_is_listed_but_gone_and_after_an_error(self):
         aws = clients(self.aws["sqs"].meta.endpoint_url)
