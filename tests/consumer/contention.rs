@@ -12,6 +12,7 @@ use oncebox::dynamodb::CancelCode::{ConditionalCheckFailed, None as Passed, Tran
 use oncebox::dynamodb::{Item, Page, Query, Store, StoreError, Table, WriteError};
 use oncebox::effect::{Effects, Reads};
 use oncebox::event::Message;
+use oncebox::outbox::{Outbox, Transaction};
 use oncebox_testing::{
     Call, Fault, MemoryStore, Operation, PausedClock, Scenario, ScriptedStore, SqsBatch, database, item, number, text,
 };
@@ -216,6 +217,21 @@ async fn a_transaction_that_is_in_progress_is_not_given_up() {
         let results = consumer.process(&batch, PausedClock::start().deadline_in(30_000)).await.unwrap();
         assert_eq!(results[0].verdict.name(), "applied", "{seconds}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_attempt_that_commits_after_a_refused_one_counts() {
+    let memory = MemoryStore::new().table("accounts", ["id"]);
+    let (store, other_process) = (ScriptedStore::new(memory.clone()), memory.clone());
+    // The item is missing for the second attempt, and exists when the first one arrives.
+    let late = async move || {
+        sleep(Duration::from_secs(2)).await;
+        other_process.put_item("accounts", item([("id", text("a"))]));
+    };
+    store.before(Operation::Transact, late).on(Operation::Transact, Fault::Pass);
+    let outbox = Outbox::new(database(Remote::new(store)), "outbox", "/test");
+    outbox.commit(Transaction::new().update(pay("a").unwrap())).await.unwrap();
+    assert_eq!(memory.item("accounts", ["a"]).unwrap()["paid"], number(1));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::fixture::Does::Pay;
-use crate::fixture::{Payment, builder, given, paid, payment};
+use crate::fixture::{Payment, builder, given, paid, pay, payment};
 
 #[derive(Serialize, Deserialize)]
 struct Account {
@@ -268,4 +268,33 @@ fn the_events_of_a_message_see_each_other_through_reads_that_the_program_keeps()
         builder(kit).decode(words()).on(move |event| up_to_three::<false>(event, reads.clone())).build()
     });
     scenario.when(SqsMessage::body("a b c d e")).then_item("accounts", ["a"], paid(3));
+}
+
+#[test]
+fn a_false_condition_of_a_run_on_a_copy_causes_no_verdict() {
+    let up_to_two = async |_: Message<Payment>, reads: Reads| match read(&reads, "a").await? {
+        ..2 => Ok::<_, HandlerError>(Effects::new().apply(accounts().item("a").add("paid", 1))),
+        _ => Ok(Effects::new().update_or(pay("missing")?, OnConditionFailed::Stale)),
+    };
+    given()
+        .consumer(|kit| builder(kit).on(up_to_two).build())
+        .when_batch(payments(1))
+        .when_batch(payments(2))
+        .then_verdicts(["duplicate", "applied"])
+        .then_item("accounts", ["a"], paid(2));
+}
+
+#[test]
+fn a_false_guard_on_the_own_item_of_a_member_runs_it_again() {
+    let both = async |event: Message<Payment>, reads: Reads| {
+        let shared = accounts().item("a").add("paid", 1);
+        let own = accounts().item(&event.account).set("paid", read(&reads, &event.account).await? + 1);
+        Ok::<_, HandlerError>(Effects::new().apply(shared).apply_or(own.if_exists(), OnConditionFailed::Stale))
+    };
+    given()
+        .consumer(|kit| builder(kit).on(both).build())
+        .before_commit(|memory| memory.put_value("accounts", json!({"id": "b", "paid": 100})))
+        .when_batch(["b", "c"].map(|account| payment(account, Pay)))
+        .then_verdicts(["applied", "applied"])
+        .then_item("accounts", ["b"], paid(101));
 }

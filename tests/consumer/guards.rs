@@ -352,3 +352,15 @@ async fn a_producer_that_has_seen_two_values_decides_again() {
     };
     assert_eq!(outbox.run(decide).await.unwrap(), 0);
 }
+
+#[test]
+fn a_false_guard_on_an_item_with_many_attributes_runs_the_handler_again() {
+    let wide = (0..150).map(|name| (format!("n{name}"), number(0)));
+    let wide = wide.chain(item([("id", text("a")), ("paid", number(0))])).collect();
+    let count = |reads: Reads| async move {
+        let account: Value = reads.get_item(&accounts(), "a").await?.unwrap();
+        let set = accounts().item("a").set("paid", account["paid"].as_u64().unwrap() + 1);
+        Ok(Effects::new().apply_or(set.if_exists(), OnConditionFailed::Stale))
+    };
+    runs(given().item("accounts", wide), count, pays_ten).1.then_item("accounts", ["a"], paid(11));
+}

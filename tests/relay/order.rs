@@ -232,3 +232,14 @@ async fn a_timer_does_not_keep_the_other_events_from_being_sorted() {
 async fn an_aggregate_that_is_created_again_is_not_sorted_before_its_deletion() {
     check_order(&[4, 5, 1, 0, 2], [60, 180], &[4, 5, 1, 0, 2]).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_large_aggregate_behind_other_rows_is_swept_in_order() {
+    let fixture = Fixture::new();
+    fixture.publisher.delay(Duration::from_millis(10));
+    fixture.write("Standard", (0..400).map(|n| format!("a{n:03}-1")));
+    fixture.write("Fifo", (0..2_300).map(|n| format!("m-{n:04}")));
+    sleep(Duration::from_secs(600)).await;
+    assert_eq!(fixture.sweeper().sweep(fixture.deadline(600)).await.unwrap().published, 2_700);
+    assert!(fixture.accepted_by(FIFO).is_sorted());
+}

@@ -9,6 +9,7 @@ use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use oncebox::config::Reader;
+use oncebox::dynamodb::CancelCode;
 use oncebox::operations::{EnvParts, Wired};
 use oncebox::prelude::*;
 use oncebox_testing::{Fault, HttpRequest, MemoryStore, ScriptedTransport, aws_config, database};
@@ -157,9 +158,11 @@ async fn a_repeated_request_gets_the_first_response_after_any_refusal_in_any_inb
 
 #[test]
 fn a_refusal_is_not_final_while_the_inbox_cannot_be_asked() {
-    let api = given().producer_function(shop).with_constant_fault(Fault::Throttled);
-    then_problem(api.when_requested(order("k").json(json!({}))), 503, "unavailable")
-        .then_returned(|response| assert_eq!(response.header("retry-after"), Some("1")));
+    for fault in [Fault::Throttled, Fault::cancelled([CancelCode::ThrottlingError])] {
+        let api = given().producer_function(shop).with_constant_fault(fault);
+        then_problem(api.when_requested(order("k").json(json!({}))), 503, "unavailable")
+            .then_returned(|response| assert_eq!(response.header("retry-after"), Some("1")));
+    }
 }
 
 #[test]

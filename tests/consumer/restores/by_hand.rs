@@ -1,6 +1,7 @@
 //! Events whose writes the operator makes, which the command cannot check.
 
 use oncebox::restore::Doubt;
+use oncebox_testing::{Fault, Operation};
 use serde_json::json;
 
 use super::counter::{redo, send, shop};
@@ -40,4 +41,16 @@ async fn an_upsert_by_hand_is_named_if_an_older_one_is_redone() {
         shop.restore(&backup).await;
         assert_eq!(finish(&shop, 2).await, [true; 2], "{has_rows} {is_fifo}");
     }
+}
+
+/// Without the row, the next copy of the event would repeat the operator's write.
+#[tokio::test(start_paused = true)]
+async fn a_write_by_hand_is_not_confirmed_if_its_inbox_row_was_not_written() {
+    let mut shop = Shop::new();
+    let backup = shop.backup().await;
+    shop.send("Book", "1").await;
+    shop.restore(&backup).await;
+    shop.store.always(Operation::Transact, Fault::Throttled);
+    let waiting = shop.find().await.run(&shop, |_| Some(done())).await;
+    assert!(!waiting.is_ok_and(|waiting| waiting.is_empty()));
 }
