@@ -71,7 +71,7 @@ pub(crate) fn with_integers<T: DeserializeOwned>(json: &str) -> String {
 }
 
 /// Replaces each token of valid JSON. Spaces keep the positions of errors.
-pub(super) fn map_tokens(json: &str, replace: impl Fn(&str) -> Cow<'_, str>) -> String {
+fn map_tokens(json: &str, replace: impl Fn(&str) -> Cow<'_, str>) -> String {
     let (mut rewritten, mut rest) = (String::with_capacity(json.len()), json);
     while let Some((token, after)) = next_token(rest) {
         let separators = rest.get(..rest.len() - after.len() - token.len()).unwrap_or_default();

@@ -75,7 +75,7 @@ fn describe<'a, E: DeserializeOwned>(data: &str, reader: impl serde_json::de::Re
     // The key of a flattened map looks like a field, but is payload. Serde has it in the path only for an error of syntax.
     let is_field = |parent: &[Segment], key: &str| {
         expected_at::<E>(parent).is_some_and(|kind| kind.starts_with("struct "))
-            && (error.inner().is_data() || is_own_field::<E>(parent, key) || is_text_field::<E>(data, key))
+            && (error.inner().is_data() || is_own_field::<E>(parent, key))
     };
     let place = |path: &[Segment]| masked_place(path, is_field);
     let named_field = |start| Some(Segment::Map { key: field_after(start, &message)?.to_owned() });
@@ -207,18 +207,6 @@ fn is_own_field<E: DeserializeOwned>(parent: &[Segment], key: &str) -> bool {
     })
 }
 
-/// Returns whether `key` is a field for text, which can be in a flattened struct.
-///
-/// Serde reads such a struct only if the other fields fit, so this repeats the key in `data`, and empties the broken strings.
-fn is_text_field<E: DeserializeOwned>(data: &str, key: &str) -> bool {
-    let twice = lenient::map_tokens(data, |token| match serde_json::from_str::<String>(token) {
-        Ok(text) if text == key => format!(r#"{token}:"",{token}"#).into(),
-        Err(_) if token.starts_with('"') => r#""""#.into(),
-        _ => token.into(),
-    });
-    serde_json::from_str::<E>(&twice).is_err_and(|error| field_after(DUPLICATE, &error.to_string()) == Some(key))
-}
-
 /// Returns what `E` expects at `path`. Hardly any type accepts both a boolean and a number.
 fn expected_at<E: DeserializeOwned>(path: &[Segment]) -> Option<String> {
     [json!(true), json!(0)].into_iter().find_map(|wrong| {
@@ -325,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_of_a_flattened_struct_or_of_a_tuple_is_named() {
+    fn an_unparsable_field_of_a_flattened_struct_is_hidden_and_a_field_in_a_tuple_is_named() {
         #[derive(Deserialize)]
         struct Numbered {
             number: u64,
@@ -333,7 +321,7 @@ mod tests {
             order: Order,
         }
         for (found, place) in [
-            (explain::<Numbered>(r#"{"account":"\ud83d","number":1}"#), "account"),
+            (explain::<Numbered>(r#"{"account":"\ud83d","number":1}"#), "*"),
             (explain::<Numbered>(r#"{"SECRET":"\ud83d","account":"a","number":1}"#), "*"),
             (explain::<(Order, Line)>(r#"[{"account":"a"},{"is_gift":1}]"#), "[1].is_gift"),
         ] {
