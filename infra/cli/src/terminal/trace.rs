@@ -49,8 +49,8 @@ fn event(parent: &Event) -> Node {
     let mut caused: Vec<&Event> = parent.caused.iter().collect();
     let mut children = Vec::new();
     for step @ Step { at, who, what, detail, .. } in &parent.shown_steps() {
-        let (end, cause) =
-            if step.is_stop() { ("◀ STOPPED HERE".into(), Some(detail.clone())) } else { (detail.clone(), None) };
+        let mark = if step.is_applied_since { "◀ APPLIED SINCE" } else { "◀ STOPPED HERE" };
+        let (end, cause) = if step.is_stop() { (mark.into(), Some(detail.clone())) } else { (detail.clone(), None) };
         let emitted = caused.extract_if(.., |one| *what == What::Applied && one.emitted_by.as_ref() == Some(who));
         let text = text!("{who} {}{}", what.name(), if end.is_empty() { "" } else { "  " }) + end;
         children.push(Node { at: *at, text, cause, children: emitted.map(event).collect() });

@@ -59,6 +59,23 @@ async fn an_old_event_is_saved_and_finally_discarded_before_any_work_by_hand() {
     assert!(by_hand[3].contains("--final") && by_hand[4].contains("only after"), "{told}");
 }
 
+/// An inbox row from before the failure can be that of another event with the same id.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quarantined_event_that_was_applied_since_has_not_stopped() {
+    for (applied_at, is_since) in [(now() + DAY, true), (now() - 3 * DAY, false)] {
+        let mut account = with_quarantined("e-1", "permanent");
+        account.apply(BILLING, "e-1", applied_at);
+        let aws = account.serve().await;
+        let (status, told) = aws.tell("trace e-1");
+        assert_eq!((status, told.contains("has been applied since")), (1, is_since), "{told}");
+        for words in ["STOPPED HERE", "chain stopped", "fix the cause"] {
+            assert_eq!(told.contains(words), !is_since, "{told}");
+        }
+        let redrive = aws.paste(printed(&told, "quarantine redrive"), "--yes");
+        assert_eq!(aws.account().sent, [(BILLING.to_owned(), "e-1".to_owned())], "{redrive:?}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_edited_message_is_never_offered_a_final_discard() {
     let mut account = with_quarantined("e-1", "too_old");

@@ -43,6 +43,8 @@ pub(super) struct Remedy<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct History {
     pub(super) is_applied: bool,
+    /// Whether it was applied after this message last failed. An earlier inbox row can belong to another event with the same id.
+    pub(super) is_applied_later: bool,
     pub(super) is_finally_discarded: bool,
     /// Whether an earlier copy was discarded without `--final`.
     pub(super) was_discarded: bool,
@@ -68,6 +70,12 @@ impl Remedy<'_> {
             next.insert(0, text!("the message has other events too, and {DISCARD_COVERS_ALL}"));
         }
         next
+    }
+
+    /// Returns whether another delivery has applied the message's only event, without any repair by a person.
+    pub(super) fn is_applied_since(&self) -> bool {
+        let History { is_applied_later, was_discarded, was_edited, has_several_events, .. } = self.history;
+        is_applied_later && !was_discarded && !was_edited && !has_several_events && self.call.is_none()
     }
 
     /// Returns the ways to end the message without a redrive, each with its purpose.
@@ -207,13 +215,21 @@ impl Remedy<'_> {
                 text!("to end it and add what is missing, {}", self.order_by_hand()),
             ],
             Some(Reason::Malformed) => {
-                let advice = text!("if this should be an event, correct it and send it back, otherwise discard it; ")
-                    + "the body can be the only copy, so first save the output of: "
+                let choice = if self.is_applied_since() {
+                    "this event has been applied since, so skip the edit, and only discard its message"
+                } else {
+                    "if this should be an event, correct it and send it back, otherwise discard it"
+                };
+                let advice = text!("{choice}; the body can be the only copy, so first save the output of: ")
                     + self.command(Suggest::SaveBody);
                 let discard = Text::or("only discard it, after you have saved the body")
                     + self.command(Suggest::Discard).comment("or only this");
                 [self.edit_and_redrive(advice), vec![discard]].concat()
             }
+            _ if self.is_applied_since() => vec![
+                "this event has been applied since; to remove its message, send it back as a duplicate:".into(),
+                self.command(Suggest::Redrive).into(),
+            ],
             _ if self.entry.received_from.is_fifo() => {
                 let order = vec![
                     text!("later events of this entity can overtake this one, so check that it can still be applied"),

@@ -152,8 +152,10 @@ impl Tables<'_> {
         }
 
         let has = |what| stored.steps.iter().any(|step| step.what == what);
+        let applied_at = stored.steps.iter().find(|step| step.what == What::Applied).and_then(|step| step.at);
         let history = |entry: &Summary| History {
             is_applied: has(What::Applied),
+            is_applied_later: applied_at.is_some_and(|at| at > entry.last_failed_at),
             is_finally_discarded: is_final,
             was_discarded: has(What::DISCARDED_BEFORE),
             was_edited: audit::was_edited(&actions, entry.first_failed_at),
@@ -194,6 +196,7 @@ impl Tables<'_> {
             let remedy = Remedy { system, function, target, entry, history: *history, call };
 
             (step.next, step.discards) = (remedy.next(), remedy.discards());
+            step.is_applied_since = remedy.is_applied_since();
             step.needs_resolution = matches!(call, Some((_, Advice::AskProvider)));
             if history.awaits_redrive {
                 step.detail = text!("{}: edited, not yet redriven", step.reason_name());

@@ -110,6 +110,9 @@ pub(crate) struct Step {
     /// Whether a call may have been carried out, which only the provider knows.
     #[serde(skip)]
     pub(crate) needs_resolution: bool,
+    /// Whether the event of a quarantined message has been applied since, so that only the message is left.
+    #[serde(skip)]
+    pub(crate) is_applied_since: bool,
     /// The function to which the advice replays events.
     #[serde(skip)]
     pub(super) replays_to: Option<String>,
@@ -200,6 +203,7 @@ impl Step {
             next: Vec::new(),
             reason: None,
             needs_resolution: false,
+            is_applied_since: false,
             replays_to: None,
             conditional: None,
             discards: Vec::new(),
@@ -361,7 +365,8 @@ impl Trace {
     }
 
     fn ending_of_events(&self) -> String {
-        let stops: BTreeSet<&str> = self.steps().filter(|step| step.is_stop()).map(|step| &*step.who).collect();
+        let stops: BTreeSet<&str> =
+            self.steps().filter(|step| step.is_stop() && !step.is_applied_since).map(|step| &*step.who).collect();
         if stops.is_empty() && !self.further_checks.is_empty() {
             "Not everything could be checked".to_owned()
         } else if self.story.is_empty() {
@@ -370,6 +375,8 @@ impl Trace {
             format!("The chain stopped at {}", Vec::from_iter(stops).join(" and "))
         } else if self.has_cut_off_consumer {
             format!("{}, and a consumer is not connected", count(self.all().len(), "event"))
+        } else if self.steps().any(|step| step.is_applied_since) {
+            "A message is still in quarantine, but its event has been applied since".to_owned()
         } else if !self.warnings.is_empty() {
             format!("{}, and {}", count(self.all().len(), "event"), count(self.warnings.len(), "warning"))
         } else if self.steps().any(|step| step.what == What::Doubtful) {

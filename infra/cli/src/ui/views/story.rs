@@ -109,7 +109,7 @@ fn step(event: &Event, step: &Step, axis: &Axis, scope: &Options, allow_writes: 
             @if !step.detail.is_empty() { p.detail { (printable(&step.detail)) } }
             @if step.is_stop() {
                 div.remedy {
-                    strong { "Stopped here" }
+                    strong { @if step.is_applied_since { "Applied since" } @else { "Stopped here" } }
                     (next_steps(&step.next))
                     @if step.what == What::Quarantined {
                         (actions::of_message(&event.target, &step.who, scope, step.needs_resolution, allow_writes))

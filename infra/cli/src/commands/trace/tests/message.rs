@@ -19,7 +19,7 @@ pub(super) const PROPERTIES: [Property; 8] = [
     ("owner", &["consumer", "without inbox", "other language", "relay"]),
     ("events", &["one", "several", "several in another copy", "none"]),
     ("call", &["none", "being sent", "unconfirmed", "unconfirmed with key", "answered", "discarded"]),
-    ("inbox", &["no row", "applied", "final discard"]),
+    ("inbox", &["no row", "applied", "applied since", "final discard"]),
     ("discarded before", &["no", "yes"]),
     ("edit", &["none", "awaits redrive", "redriven"]),
     ("reason", &["permanent", "exhausted", "malformed", "too_old", "unknown", "of a later release"]),
@@ -51,7 +51,11 @@ pub(super) async fn advise_all() -> Vec<Advised> {
     all
 }
 
-fn can_occur(&[owner, events, call, inbox, discarded_before, _, reason, queue]: &State) -> bool {
+fn can_occur(&[owner, events, call, inbox, discarded_before, edit, reason, queue]: &State) -> bool {
+    // In all other states, it makes no difference when the event was applied.
+    if inbox == "applied since" && [events, call, discarded_before, edit] != ["one", "none", "no", "none"] {
+        return false;
+    }
     let has_no_rows = call == "none" && inbox == "no row";
     let fits_owner = match owner {
         "relay" => has_no_rows && events == "one" && queue == "standard" && reason == "permanent",
@@ -66,7 +70,8 @@ fn can_occur(&[owner, events, call, inbox, discarded_before, _, reason, queue]: 
 
 async fn advise(state @ [owner, events, call, inbox, discarded_before, edit, reason, queue]: State) -> Advised {
     let history = History {
-        is_applied: inbox == "applied",
+        is_applied: inbox.starts_with("applied"),
+        is_applied_later: inbox == "applied since",
         is_finally_discarded: inbox == "final discard",
         was_discarded: discarded_before == "yes",
         was_edited: edit != "none",
