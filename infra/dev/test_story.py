@@ -99,6 +99,21 @@ class Lines(unittest.TestCase):
             "billing  Placed 1  waits 15m in the queue",
         ])
 
+    def test_a_quarantined_event_whose_second_delivery_succeeds_is_applied_since(self):
+        log = verdict("1", "permanent", quarantined=True, error="no such account"), verdict("1", "applied")
+        self.assertEqual(self.told(charge("1", 9, 7), invocation(*log)), [
+            "billing  Placed o-1  quarantined: no such account; applied since  accounts a-1: cents 9 -> 7",
+        ])
+
+    def test_events_that_share_a_transaction_follow_the_line_with_its_writes(self):
+        shared = write(*charge("1", 9, 5)["changes"], charge("3", 9, 5)["changes"][0])
+        self.assertEqual(self.told(shared, charge("2", 5, 4), invocation(*(verdict(each, "applied") for each in "1234"))), [
+            "billing  Placed o-1  applied  accounts a-1: cents 9 -> 5",
+            "billing  Placed o-3  applied  shares the transaction above",
+            "billing  Placed o-2  applied  accounts a-1: cents 5 -> 4",
+            "billing  Placed o-4  applied",
+        ])
+
     def test_a_filter_that_could_surprise_is_shown_once(self):
         entry = publication({"filter": '{"event_type": ["Paid"]}', "name": "mail"}, {"filter": '{"tenant": ["a"]}'})
         nobody = "nobody  Placed 1  no consumer subscribes to it"

@@ -34,6 +34,9 @@ class Commit:
     changes: list[Change]
     read_at: float = field(default_factory=time.monotonic)
 
+    def names_event(self, event_id: str) -> bool:
+        return any(each.names_event(event_id) for each in self.changes)
+
 
 class Story:
     def __init__(self, journal: Path, verbose: bool) -> None:
@@ -143,7 +146,8 @@ class Story:
                 yield self._line(function, _text(line), length=ERROR_LENGTH)
         if event.get("list_handlers"):
             return  # the runner's own question, beside which a batch can be running
-        self._lines += [self._verdict(function, event_id, deliveries, calls[event_id]) for event_id, deliveries in verdicts.items()]
+        told: list[Commit] = []
+        self._lines += [self._verdict(function, event_id, deliveries, calls[event_id], told) for event_id, deliveries in verdicts.items()]
         records = event.get("Records")
         is_batch = isinstance(records, list) and any(_object(each).get("eventSource") == "aws:sqs" for each in records)
         status = response.get("statusCode") if "requestContext" in event else None
@@ -168,20 +172,25 @@ class Story:
         self._commits[function] = [commit for commit in self._commits[function] if not is_wanted(commit)]
         return taken
 
-    def _verdict(self, function: str, event_id: str, deliveries: list[Json], calls: list[str]) -> tuple[int, str]:
+    def _verdict(self, function: str, event_id: str, deliveries: list[Json], calls: list[str], told: list[Commit]) -> tuple[int, str]:
+        """`told` collects the commits of an invocation that earlier lines show, because events can share one."""
         first = deliveries[0]
         aggregate_id = first.get("aggregate_id")
         title = _title(first.get("event_type") or "message", aggregate_id or event_id)
-        commits = self._take(function, lambda commit: any(each.names_event(event_id) for each in commit.changes))
+        commits = self._take(function, lambda commit: commit.names_event(event_id))
         if not commits and first["verdict"] == "applied":
             # `Change` keeps only a hash of the event's id.
             marked = next((commit for commit in self._commits[function] if any(each.lists_events for each in commit.changes)), None)
             commits = self._take(function, lambda commit: commit is marked)
-        outcomes = [outcome for outcome, _ in itertools.groupby(map(_outcome, deliveries[:1] if first.get("quarantined") else deliveries))]
-        changes = "; ".join(filter(None, [*calls, _changes([each for commit in commits for each in commit.changes], aggregate_id)]))
-        length = ERROR_LENGTH if any("error" in each for each in deliveries) else LINE_LENGTH
+        written = _changes([each for commit in commits for each in commit.changes], aggregate_id)
         position = commits[0].position if commits else self._position
-        return position, self._line(function, title, ", then ".join(outcomes), changes, length=length)
+        shared = next((commit for commit in told if commit.names_event(event_id)), None)
+        if shared and not commits:
+            written, position = "shares the transaction above", shared.position
+        told.extend(commits)
+        changes = "; ".join(filter(None, [*calls, written]))
+        length = ERROR_LENGTH if any("error" in each for each in deliveries) else LINE_LENGTH
+        return position, self._line(function, title, _outcomes(deliveries), changes, length=length)
 
     def _commit(self, function: str, commit: list[Change]) -> str | None:
         """Describes a write without a verdict, such as that of a producer."""
@@ -207,6 +216,13 @@ def _changes(changes: list[Change], aggregate_id: str | None) -> str:
 
 def _call(line: Json) -> str:
     return f"calls {line.get('provider')} ({line.get('status') or str(line.get('outcome')).replace('_', ' ')})"
+
+
+def _outcomes(deliveries: list[Json]) -> str:
+    first = deliveries[0]
+    if not first.get("quarantined"):
+        return ", then ".join(outcome for outcome, _ in itertools.groupby(map(_outcome, deliveries)))
+    return _outcome(first) + ("; applied since" if any(each["verdict"] == "applied" for each in deliveries) else "")
 
 
 def _outcome(delivery: Json) -> str:
