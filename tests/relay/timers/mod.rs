@@ -1,5 +1,6 @@
 //! Timers, from the commit that schedules them to the effect of their event.
 
+mod calendars;
 mod consumers;
 mod durations;
 mod firing;

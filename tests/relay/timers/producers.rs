@@ -168,3 +168,17 @@ async fn odd_names_and_ids_name_different_timers() {
     world.commit(Transaction::new().cancel::<HoldEnded>(7, "a#b")).await;
     assert_eq!(world.run().await.published, keys.len() - 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn tenants_keep_their_timers_apart_only_by_the_id_of_the_aggregate() {
+    for (ids, expected) in [(["1001"; 3], &[][..]), (["blue/1001", "green/1001", "red/1001"], &["blue", "green"])] {
+        let world = World::new();
+        for (id, tenant) in ids.into_iter().zip(["blue", "green", "red"]) {
+            world.commit(unpaid(MINUTE, Emit::new(&ended(id, tenant)).attribute("tenant", tenant))).await;
+        }
+        world.commit(Transaction::new().cancel::<HoldEnded>(ids[2], "unpaid")).await;
+        tokio::time::sleep(2 * MINUTE).await;
+        world.run().await;
+        assert_eq!(world.fired(), expected);
+    }
+}
