@@ -265,7 +265,8 @@ impl Outbox {
 
     /// Commits all of `transaction` or nothing. An empty transaction succeeds without a request.
     ///
-    /// Conflicts, throttling and lost responses are retried, without applying the transaction twice.
+    /// Conflicts, throttling and lost responses are retried with one token, which DynamoDB recognises for ten minutes. If the
+    /// process stalls for longer during a retry, only [`Transaction::idempotent`] keeps it from being applied twice.
     ///
     /// # Errors
     /// Every variant of [`CommitError`] except `OutcomeUnknown` means that nothing was written.
