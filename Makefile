@@ -10,6 +10,8 @@ export SAM_CLI_TELEMETRY := 0
 
 # Every target builds with the same features, so that nothing is compiled twice.
 FEATURES := --features fault-injection,emulator
+# Tests get no setting of AWS or of a proxy from the caller, so their target must install what they need.
+TESTS := --workspace $(FEATURES) --config tests/isolated.toml
 VENV := python3 infra/local/bootstrap.py
 NEXTEST_VERSION := 0.9.143
 BUILD := cargo build --workspace --all-targets $(FEATURES)
@@ -68,7 +70,7 @@ SLOW_TESTS := \
 	applied_once_in_every_month \
 	restores::races:: \
 	system::overlap_tests::
-CARGO_TEST := cargo test --workspace $(SIMULATIONS:%=--exclude %) $(FEATURES)
+CARGO_TEST := cargo test $(TESTS) $(SIMULATIONS:%=--exclude %)
 # Tests make mistakes on purpose. The test kit prints their reports even if the test passes, and functions print their metrics.
 QUIETLY := 2>&1 | grep --line-buffered -vE '^[.i]*([a-z0-9_:]+: mistake |\{"message":.*"_aws")|^$$'
 
@@ -85,11 +87,11 @@ test: ## test library, test kit and functions, with only what the demo needs
 
 .PHONY: quick test-rust
 quick: ## check an edit of the library in about a minute: TEST=consumer|relay|http|router|unit, ONLY=guards::
-	cargo test --workspace $(FEATURES) $(if $(filter unit,$(TEST)),--lib,--test $(or $(TEST),consumer)) -- $(or $(ONLY),$(SLOW_TESTS:%=--skip %))
+	cargo test $(TESTS) $(if $(filter unit,$(TEST)),--lib,--test $(or $(TEST),consumer)) -- $(or $(ONLY),$(SLOW_TESTS:%=--skip %))
 
 test-rust: .local/nextest build ## run every test that needs only Rust
-	$(NEXTEST) nextest run --workspace --all-targets $(FEATURES) -E 'not (binary(scenarios) | binary(operator) | test(ministack) | test(both_emulators))'
-	cargo test --workspace --doc $(FEATURES)
+	$(NEXTEST) nextest run $(TESTS) --all-targets -E 'not (binary(scenarios) | binary(operator) | test(ministack) | test(both_emulators))'
+	cargo test $(TESTS) --doc
 
 .PHONY: test-tools
 test-tools: .local/nextest examples browser $(CDK_TEMPLATE) ## install what test-all needs
@@ -114,7 +116,7 @@ test-rest: test-tools build ## run the tests of test-all, except for those of te
 
 .PHONY: test-suites test-rules test-demo test-guides test-scripts
 test-suites: ## run the Rust tests that test leaves out
-	$(NEXTEST) nextest run --workspace --all-targets $(FEATURES) -E 'not ($(TESTED))'
+	$(NEXTEST) nextest run $(TESTS) --all-targets -E 'not ($(TESTED))'
 
 test-rules: ## test the lint rules
 	$(VENV) sam
@@ -124,7 +126,7 @@ test-demo: ## test that the demo's audit passes, and that it notices sabotage
 	cd infra/local && ../../.local/emulator/bin/python -m tests.demo_test
 
 test-guides: ## run the samples of rustdoc, getting started and the webhook recipe
-	cargo test --workspace --doc $(FEATURES)
+	cargo test $(TESTS) --doc
 	cd infra/local && ../../.local/emulator/bin/python -m tests.starter_test
 	cd infra/local && ../../.local/emulator/bin/python -m tests.localstack_test
 
@@ -204,19 +206,20 @@ infra/cli/browser/node_modules/.package-lock.json: infra/cli/browser/package-loc
 
 .PHONY: check-page
 check-page: .local/nextest build browser ## test the page on phone and desktop, and measure it with 100,000 rows
-	ALL_SCREENS=1 ROWS=100000 $(NEXTEST) nextest run --workspace $(FEATURES) --test operator --no-capture page:: scale::
+	$(VENV) emulator
+	ALL_SCREENS=1 ROWS=100000 $(NEXTEST) nextest run $(TESTS) --test operator --no-capture page:: scale::
 
 .PHONY: check-whole
 check-whole: .local/nextest build ## run the whole cases of the tests that compute for minutes, of which CI runs a part
-	WHOLE=1 $(NEXTEST) nextest run --workspace --all-targets $(FEATURES) -E '$(call any,package,catalog oncebox-sim)'
+	WHOLE=1 $(NEXTEST) nextest run $(TESTS) --all-targets -E '$(call any,package,catalog oncebox-sim)'
 
 .PHONY: check-shells
 check-shells: ## paste each kind of command that the CLI suggests into interactive zsh and bash
-	cargo test --workspace $(FEATURES) --bin oncebox -- --ignored interactive_zsh
+	cargo test $(TESTS) --bin oncebox -- --ignored interactive_zsh
 
 .PHONY: check-scale
 check-scale: ## measure the CLI on scripted tables of two sizes: SIZES=21000,210000, ONCEBOX_CLI=/OTHER/BUILD, KEEP=1 only serves the larger one
-	@cargo test --workspace $(FEATURES) --test operator -- --ignored --no-capture growth::$(if $(KEEP),keep_running,check_limits)
+	@cargo test $(TESTS) --test operator -- --ignored --no-capture growth::$(if $(KEEP),keep_running,check_limits)
 
 .PHONY: picture
 picture: browser ## take the picture of the page for the documentation, during a demo
@@ -285,7 +288,7 @@ check-routes: $(if $(NO_BUILD),,build) ## send a new project's events to a topic
 	cd infra/local && ../../.local/emulator/bin/python -m tests.routes_test
 
 .PHONY: check-repairs check-services
-check-repairs: $(if $(NO_BUILD),,build) ## run every replay that the CLI prints, and count the effects: ONCEBOX_CLI=/OTHER/BUILD, NO_BUILD=1
+check-repairs: $(if $(NO_BUILD),,$(BUILT)) ## run every replay that the CLI prints, and count the effects: ONCEBOX_CLI=/OTHER/BUILD, NO_BUILD=1
 	$(VENV) emulator
 	cd infra/local && ../../.local/emulator/bin/python -m unittest tests.saved_body_test
 	cd infra/local && NO_BUILD=1 ../../.local/emulator/bin/python -m tests.repairs_test
@@ -395,7 +398,8 @@ bench: ## compare with hand-written Rust and Powertools: BASE=REF compares with 
 
 .PHONY: latency
 latency: build ## measure how soon events are published, directly and through the stream
-	$(NEXTEST) nextest run --workspace $(FEATURES) --test scenarios --run-ignored only --no-capture
+	$(VENV) emulator
+	$(NEXTEST) nextest run $(TESTS) --test scenarios --run-ignored only --no-capture
 
 # Deprecated names of the first release.
 .PHONY: bench-docs bench-micro counts

@@ -1,9 +1,11 @@
 """Every Python test has a make target, `make help` lists every target, and every slow check has a workflow and a row in the map."""
 
+import os
 import re
 import subprocess
+import tempfile
 import unittest
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 
 import sources
 import yaml
@@ -80,6 +82,24 @@ class Makefile(unittest.TestCase):
 
     def test_help_begins_with_daily_work(self):
         self.assertEqual(next(iter(groups().values())), ["demo", "quick", "test", "fmt", "lint"])
+
+
+class Isolation(unittest.TestCase):
+    def test_every_target_isolates_its_rust_tests(self):
+        runs = re.findall(r"(?m)^(?:\t|\w+ :=).*(?:cargo test|nextest run) (\S+)", MAKEFILE)
+        self.assertEqual(set(runs), {"$(TESTS)"})
+
+    def test_a_rust_test_gets_no_setting_of_aws_or_of_a_proxy(self):
+        crate = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (crate / "Cargo.toml").write_text('package = { name = "shows", edition = "2024" }\nlib = { path = "lib.rs" }\n[workspace]\n')
+        (crate / "lib.rs").write_text('#[test] fn show() { for (name, value) in std::env::vars() { println!("\\n{name}={value}") } }')
+        names = ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_SQS", "AWS_PROFILE", "HTTP_PROXY", "https_proxy", "ALL_PROXY", "WHOLE")
+        [config] = re.findall(r"(?m)^TESTS := .* --config (\S+)", MAKEFILE)
+        command = ["cargo", "test", "--quiet", "--offline", "--lib", "--manifest-path", crate / "Cargo.toml", "--config", config]
+        environment = os.environ | dict.fromkeys(names, "callers") | {"CARGO_TARGET_DIR": str(crate / "target")}
+        printed = subprocess.check_output([*command, "--", "--nocapture"], cwd=ROOT, env=environment, text=True)
+        self.assertEqual(re.findall(r"(?m)^(\w+)=callers$", printed), ["WHOLE"])
+        self.assertCountEqual(re.findall(r"(?m)^AWS_(\w+)=/dev/null$", printed), ["CONFIG_FILE", "SHARED_CREDENTIALS_FILE"])
 
 
 class SlowChecks(unittest.TestCase):
