@@ -98,6 +98,9 @@ class CdkSamples(unittest.TestCase):
         [subscribers] = [each["Principal"] for each in statements if "sns:Subscribe" in each["Action"]]
         self.assertIn("111122223333", json.dumps(subscribers))
         self.assertEqual([each for each in statements if "Sid" not in each], [])
+        events, alarms = (each.get("Properties", {}) for each in template["Resources"].values() if each["Type"] == "AWS::SNS::Topic")
+        self.assertEqual(("alias/aws/sns" in json.dumps(events["KmsMasterKeyId"]), alarms), (True, {}))
+        self.assertEqual(sum(each.get("Condition") == {"Bool": {"aws:SecureTransport": "false"}} for each in statements), 2)
 
     def test_on_an_emulator_the_app_is_a_debug_build_for_this_machine(self):
         template = self.synthesize("shop", "shop-dev", AWS_ENDPOINT_URL="http://127.0.0.1:1")

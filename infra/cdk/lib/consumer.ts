@@ -343,9 +343,10 @@ export class Consumer extends Construct {
   }
 
   /**
-   * Allows a role to pause and invoke the consumer, and to redrive, discard and resolve its messages. It also needs to read, for example with
-   * `ReadOnlyAccess`, and to be one of the `senders`, if there are any. A role of another stack gets its permissions in that stack, which is a
-   * circular dependency if this stack also refers to that one. List the role in `senders` to keep its permissions in this stack.
+   * Allows a role to pause and invoke the consumer, and to redrive, discard and resolve its messages. It also needs the read policy of
+   * docs/cli.md#credentials-and-permissions, and to be one of the `senders`, if there are any.
+   * A role of another stack gets its permissions in that stack, which is a circular dependency if this stack also refers to that one.
+   * List the role in `senders` to keep its permissions in this stack.
    */
   grantOperate(operator: iam.IGrantable): void {
     const to = operatorGrantee(this, operator, this.senders);

@@ -277,9 +277,9 @@ export class Outbox extends Construct {
 
   /**
    * Allows a role to replay and erase events, to fire and cancel timers, and to publish or discard events in quarantine. It also needs
-   * to read, for example with `ReadOnlyAccess`, and to be one of the `senders`, if there are any. A role of another stack gets its
-   * permissions in that stack, which is a circular dependency if this stack also refers to that one. List the role in `senders` to keep
-   * its permissions in this stack.
+   * the read policy of docs/cli.md#credentials-and-permissions, and to be one of the `senders`, if there are any.
+   * A role of another stack gets its permissions in that stack, which is a circular dependency if this stack also refers to that one.
+   * List the role in `senders` to keep its permissions in this stack.
    */
   grantOperate(operator: iam.IGrantable): void {
     const to = operatorGrantee(this, operator, this.senders);

@@ -39,9 +39,10 @@ MOST_ROUNDS = 4
 # One binary serves every consumer, and each write names its order. A `set` also keeps writes from folding, so the stream has each one.
 EDITS = (
     ('env.consumer("charge-order",', 'env.consumer(&std::env::var("CONSUMER_NAME").unwrap_or_default(),'),
-    (".apply(debit)", '.apply(debit.set("last_order", &order.order_id))'),
+    (".apply(debit)", '.apply(debit.set("last_order", &order.order_id).set("tenant", order.extension("tenant")))'),
     # Only a service with a fair route sends this group.
     ("transaction.emit(order)", manual.sample("Fair queues", "rust").strip()),
+    ("Emit::new(&order)", 'Emit::new(&order).attribute("tenant", &order.account_id)'),
 )
 
 
@@ -88,7 +89,7 @@ def next_second():
 
 
 class Service:
-    """A stack from the starter, and the role of its operator, which has `ReadOnlyAccess` and what the stack grants."""
+    """A stack from the starter, and the role of its operator, which has the manual's read policy and what the stack grants."""
 
     binaries = Functions(BUILT, LOCAL / "package")
 
@@ -100,7 +101,6 @@ class Service:
         trust = {"Effect": "Allow", "Principal": {"AWS": f"arn:aws:iam::{ACCOUNT}:root"}, "Action": "sts:AssumeRole"}
         document = json.dumps({"Version": "2012-10-17", "Statement": [trust]})
         self.role_arn = self.aws["iam"].create_role(RoleName=self.role, AssumeRolePolicyDocument=document)["Role"]["Arn"]
-        self.aws["iam"].attach_role_policy(RoleName=self.role, PolicyArn="arn:aws:iam::aws:policy/ReadOnlyAccess")
         self.deploy(template, stack.deploy, **parameters)
 
     def deploy(self, text, operation=stack.update, **parameters):
@@ -112,7 +112,18 @@ class Service:
         next_second()
         self.names = operation(self.aws, self.name, template, self.binaries, parameters)
         stack.correct(self.aws, self.names)
+        self.allow_reads("own", self.names.tables)
         next_second()
+
+    def allow_reads(self, name, tables):
+        """Gives the operator the policy of the manual for these tables, which have keys such as `pending-calls`."""
+        policy = manual.sample("Credentials and permissions", "json")
+        for kind, table in tables.items():
+            policy = policy.replace(f"{kind.upper().replace('-', '_')}_TABLE", table)
+        self.aws["iam"].put_role_policy(RoleName=self.role, PolicyName=f"reads-{name}", PolicyDocument=policy)
+
+    def allow_outbox_of(self, publisher):
+        self.allow_reads(publisher.name, {"outbox": publisher.names.tables["outbox"]})
 
     def place(self, order, account="a-1"):
         """Places an order through the API, and returns its entity."""

@@ -106,6 +106,7 @@ def lose_unkept_event(emulator):
     publisher = Service(emulator, "kiosk", replaced(starter, ("        KeepDays: 7\n", "")))
     topic = "EventTypes: OrderPlaced\n        Topic: { Fn::ImportValue: kiosk-topic }"
     subscriber = Service(emulator, "till", replaced(starter, ("EventTypes: OrderPlaced", topic)))
+    subscriber.allow_outbox_of(publisher)
     publisher.place("k-1")
     with subscriber.losing("charge-order", publisher):
         publisher.place("k-2")
@@ -131,6 +132,8 @@ def check(emulator):
     early = shop.place("s-early")
     shop.settle()
     ledger = Service(emulator, "ledger", replaced(template, *MIRRORED))
+    ledger.allow_outbox_of(shop)
+    shop.allow_outbox_of(ledger)
     shop.deploy(template, LedgerStack="ledger")
 
     shop.place("s-1")

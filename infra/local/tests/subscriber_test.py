@@ -67,6 +67,7 @@ class Subscriber(unittest.TestCase):
         template = replaced(template, *kept).replace("Tables: !GetAtt Tables.Outputs.Arns", TABLES.replace("INBOX_ARN", arn(inbox)))
         new = Service(self.emulator, f"{old.name}-2", template, **parameters)
         new.names.tables["accounts"] = accounts
+        new.allow_reads("kept", {"inbox": inbox})
         return new
 
     def succeed(self, service, *arguments):
@@ -77,7 +78,7 @@ class Subscriber(unittest.TestCase):
     def catch_up(self, ledger, shop):
         look_up, dry_run, replay = CATCH_UP
         status, select = re.fullmatch(r"outbox=\$\(oncebox (.*) \| (.*)\)", look_up).groups()
-        answer = self.succeed(ledger, *shlex.split(replaced(status, ("shop-dev", shop.name))))
+        answer = self.succeed(shop, *shlex.split(replaced(status, ("shop-dev", shop.name))))
         outbox = subprocess.check_output(shlex.split(select), input=answer, text=True).strip()
 
         values = ("ledger-dev", ledger.name), ("2027-01-12", self.start), ("$outbox", outbox)
@@ -100,6 +101,7 @@ class Subscriber(unittest.TestCase):
         shop.place("early", account="early")
         shop.settle()
         ledger = Service(self.emulator, "ledger", LEDGER)
+        ledger.allow_outbox_of(shop)
         shop.place("subscribed", account="subscribed")
         self.settle(shop, ledger)
         self.assertEqual((balance(ledger, "early"), balance(ledger, "subscribed")), (None, -100))
@@ -109,6 +111,7 @@ class Subscriber(unittest.TestCase):
         self.assertEqual((balance(ledger, "early"), balance(ledger, "subscribed")), (-100, -100))
 
         ledger = self.again(ledger, LEDGER)
+        ledger.allow_outbox_of(shop)
         self.catch_up(ledger, shop)
         shop.place("late", account="late")
         self.settle(shop, ledger)

@@ -107,7 +107,7 @@ Resources:
               [reason, detail, event_type, event_key, aggregate_id, received_from, message_id, receive_count, first_failed_at]
       PointInTimeRecoverySpecification: { PointInTimeRecoveryEnabled: true }
 
-  # With ReadOnlyAccess, this lets a person edit, redrive and discard quarantined messages.
+  # With the read policy of docs/cli.md, this lets a person edit, redrive and discard quarantined messages.
   OperatorPolicy: # step 1
     Type: AWS::IAM::ManagedPolicy
     Properties:
