@@ -291,7 +291,7 @@ check-routes: $(if $(NO_BUILD),,build) ## send a new project's events to a topic
 check-repairs: $(if $(NO_BUILD),,$(BUILT)) ## run every replay that the CLI prints, and count the effects: ONCEBOX_CLI=/OTHER/BUILD, NO_BUILD=1
 	$(VENV) emulator
 	cd infra/local && ../../.local/emulator/bin/python -m unittest tests.saved_body_test
-	cd infra/local && NO_BUILD=1 ../../.local/emulator/bin/python -m unittest tests.read_policy_test
+	cd infra/local && NO_BUILD=1 ../../.local/emulator/bin/python -m unittest tests.dropped_events_test tests.read_policy_test
 	cd infra/local && NO_BUILD=1 ../../.local/emulator/bin/python -m tests.repairs_test
 
 check-services: $(if $(NO_BUILD),,build) ## lose events between two services, and let each repair its own: ONCEBOX_CLI=/OTHER/BUILD, NO_BUILD=1

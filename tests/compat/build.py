@@ -165,3 +165,16 @@ def released(commit: str) -> Crates:
     for folder in ("shared/oncebox", "shared/oncebox-testing", "shared/provider-token", "events"):
         crates = Package(sources(commit) / folder, "aws", "operations", "router").library(OUT / "released" / commit, crates)
     return crates
+
+
+def binaries_of(commit: str) -> Path:
+    """Builds the functions of a release, and returns their folder."""
+
+    def build(function: Package) -> None:
+        function.compile(function.folder / "src" / "main.rs", folder / function.name, function.library(folder, crates))
+
+    folder, crates = OUT / "released" / commit, released(commit)
+    for_each(functions(commit), build)
+    (folder / "examples").mkdir(exist_ok=True)
+    shutil.copy(binaries_of_today() / "examples" / "provider", folder / "examples")
+    return folder

@@ -45,5 +45,8 @@ BEFORE_ROUTES = "24ee5f33"
 # It knows neither the request of a final discard nor the mark in its inbox row.
 BEFORE_FINAL_DISCARDS = "2db6d4cb"
 
+# Its relay escapes no message attribute, and takes a row with any `published_at` for published.
+BEFORE_ESCAPES = "12d869cd"
+
 # Their lock files have an http before 1.6, which accepts a header string that is not ASCII.
 BEFORE_NEW_HTTP = RELEASES[: RELEASES.index("07b630b9")]

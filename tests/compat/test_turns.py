@@ -1,13 +1,12 @@
 """The binaries of the oldest and the newest release take turns with today's on the emulator, in a stack from the oldest template.
 A release without timers also runs in today's stack."""
 
-import shutil
 import sys
 import time
 import unittest
 from pathlib import Path
 
-from build import OUT, ROOT, binaries_of_today, for_each, functions, released, sources
+from build import OUT, ROOT, binaries_of, binaries_of_today, sources
 from releases import BEFORE_TIMERS, NEWEST, OLDEST, in_between
 
 sys.path += [str(ROOT / "infra" / "local"), str(ROOT / "infra" / "dev")]
@@ -22,17 +21,6 @@ from oncebox_dev.permissions import Decisions  # noqa: E402
 from up import running  # noqa: E402
 
 ORDERS_PER_TURN = 5
-
-
-def binaries_of(commit):
-    def build(function):
-        function.compile(function.folder / "src" / "main.rs", folder / function.name, function.library(folder, crates))
-
-    folder, crates = OUT / "released" / commit, released(commit)
-    for_each(functions(commit), build)
-    (folder / "examples").mkdir(exist_ok=True)
-    shutil.copy(binaries_of_today() / "examples" / "provider", folder / "examples")
-    return folder
 
 
 class Turns(unittest.TestCase):
