@@ -12,7 +12,7 @@ use oncebox::dynamodb::CancelCode::{ConditionalCheckFailed, None as Passed, Tran
 use oncebox::dynamodb::{Item, Page, Query, Store, StoreError, Table, WriteError};
 use oncebox::effect::{Effects, Reads};
 use oncebox::event::Message;
-use oncebox::outbox::{Outbox, Transaction};
+use oncebox::outbox::{CommitError, Outbox, Transaction};
 use oncebox_testing::{
     Call, Fault, MemoryStore, Operation, PausedClock, Scenario, ScriptedStore, SqsBatch, database, item, number, text,
 };
@@ -232,6 +232,15 @@ async fn a_silent_attempt_that_commits_after_a_refused_one_counts() {
     let outbox = Outbox::new(database(Remote::new(store)), "outbox", "/test");
     outbox.commit(Transaction::new().update(pay("a").unwrap())).await.unwrap();
     assert_eq!(memory.item("accounts", ["a"]).unwrap()["paid"], number(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_proves_nothing_while_an_earlier_attempt_is_still_silent() {
+    let store = ScriptedStore::new(MemoryStore::new().table("accounts", ["id"]));
+    store.before(Operation::Transact, pending::<()>).on(Operation::Transact, Fault::Pass);
+    let outbox = Outbox::new(database(Remote::new(store)), "outbox", "/test");
+    let result = outbox.commit(Transaction::new().update(pay("missing").unwrap())).await;
+    assert!(matches!(result, Err(CommitError::OutcomeUnknown { .. })), "{result:?}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aws_sdk_dynamodb::types::{Put, Update};
 use futures::FutureExt;
-use oncebox::dynamodb::{CancelCode, Store};
+use oncebox::dynamodb::{CancelCode, Store, Table};
 use oncebox::event::Emit;
 use oncebox::outbox::{CommitError, Outbox, Transaction};
 use oncebox::telemetry::redacted_message;
@@ -214,4 +214,28 @@ fn a_missing_table_is_reported_at_once_and_by_name() {
             }
         });
     assert_eq!(scenario.kit().store().calls().len(), 1);
+}
+
+/// An addition to NULL needs a corrected transaction, which has a new token.
+#[tokio::test(start_paused = true)]
+async fn a_transaction_is_not_corrected_while_an_earlier_attempt_can_still_arrive() {
+    let memory = MemoryStore::new().table("accounts", ["id"]);
+    memory.put_value("accounts", serde_json::json!({"id": "a", "balance": null}));
+    let store = ScriptedStore::new(memory.clone());
+    store.on(Operation::Transact, Fault::RequestLost);
+    let add = Table::new("accounts", ["id"]).item("a").add("balance", 1).leaving_at_least(0);
+    let result = Outbox::new(database(store.clone()), "outbox", "/test").commit(Transaction::new().apply(add)).await;
+
+    let late = store.calls().remove(0);
+    let _ = memory.transact(late.actions, &late.token.unwrap()).await;
+    assert_ne!(memory.item("accounts", ["a"]).unwrap()["balance"], number(2));
+    assert!(matches!(result, Err(CommitError::OutcomeUnknown { .. })), "{result:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancellation_without_reasons_is_no_final_refusal() {
+    let store = ScriptedStore::new(MemoryStore::new());
+    store.always(Operation::Transact, Fault::cancelled([]));
+    let result = Outbox::new(database(store), "outbox", "/test").commit(transaction()).await;
+    assert!(matches!(result, Err(CommitError::Unavailable(_))), "{result:?}");
 }

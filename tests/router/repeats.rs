@@ -232,6 +232,12 @@ fn a_request_that_can_never_succeed_gets_no_server_error() {
 fn a_mistake_of_the_deployment_or_the_code_is_a_server_error() {
     let routed = given().setting("ROUTES", r#"{"Cart": ["arn:aws:sns:eu-central-1:000000000000:a"]}"#);
     then_problem(routed.producer_function(shop).when_requested(order("k")), 500, "failed");
+    let wrong_key = async |commit: Commit| {
+        commit
+            .run(async |_| Ok((Transaction::new().apply(Table::new("orders", ["pk"]).item("o").set("n", 1)), ())))
+            .await
+    };
+    then_problem(with_routes(Router::new().fallback(wrong_key)).when_requested(order("k")), 500, "failed");
     let twice = async |commit: Commit| {
         commit.run(async |_| Ok((Transaction::new(), ()))).await;
         commit.run(async |_| Ok((Transaction::new().emit(Order { id: "o".into(), quantity: 1 }), ()))).await
