@@ -96,6 +96,18 @@ async fn a_stored_rejection_does_not_prevent_a_corrected_request() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stated_response_that_is_no_rejection_allows_no_new_request() {
+    let (system, transport) = (System::in_memory().await, ScriptedTransport::default());
+    let calls = PendingCalls::new(system.database.clone(), "remote");
+    let call = calls.find(&system.quarantined("payment", "unknown").await.unwrap().message).await.unwrap();
+    calls.resolve(&call, Resolution::Executed(Response::new(500, "")), system.deadline()).await.unwrap();
+    for _ in 0..2 {
+        let verdict = system.deliver(payment(&system, &transport, URL), message("unknown")).await;
+        assert_eq!((verdict.name(), transport.requests().len()), ("permanent", 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_unknown_call_is_not_sent_until_an_operator_has_resolved_it() {
     for (resolution, requests) in [(Resolution::Executed(Response::new(200, "")), 0), (Resolution::NotExecuted, 1)] {
         let (system, transport) = (System::in_memory().await, ScriptedTransport::default());

@@ -481,3 +481,15 @@ async fn a_dry_run_knows_that_a_stated_response_is_not_accepted() {
         system.expect(&CAPTURE, "permanent").await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_call_whose_stated_response_is_not_accepted_is_never_sent_again() {
+    for (kind, status) in kinds().flat_map(|kind| [(kind, 409), (kind, 500)]) {
+        let system = System::unconfirmed(kind, &CAPTURE).await;
+        system.resolve(Resolution::Executed(Response::new(status, ""))).await.unwrap();
+        for _ in 0..2 {
+            system.expect(&CAPTURE, "permanent").await;
+        }
+        assert_eq!(system.received().len(), 1, "{kind:?} {status}");
+    }
+}
