@@ -73,6 +73,16 @@ fn a_fifo_group_waits_while_its_batch_has_room_for_the_earlier_event() {
 }
 
 #[test]
+fn a_fifo_group_waits_if_its_full_batch_has_another_group_too() {
+    let other = SqsMessage::body(event_json("b", "b-2", "Changed", 2)).group("b");
+    ordered(Given::new().fifo())
+        .when_batch([event(2), other].map(|message| message.receive_count(8)))
+        .wait(10 * MINUTE)
+        .retried()
+        .then_retried([0, 1]);
+}
+
+#[test]
 fn one_small_batch_after_a_pause_does_not_end_the_wait() {
     ordered(Given::new().fifo()).when(event(2)).wait(60 * MINUTE).retried().then_retried([0]);
 }

@@ -134,3 +134,13 @@ async fn a_sweep_of_the_index_ignores_rows_of_the_last_10_seconds() {
     assert_eq!(sweeper.sweep(fixture.deadline(20)).await.unwrap().published, 1);
     assert_eq!(fixture.accepted_by(FIFO), ["a-1"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_row_that_is_written_as_published_is_not_sent() {
+    let fixture = Fixture::keeping_rows();
+    let mut row = fixture.row("Standard", "a-1");
+    row.insert("published_at".to_owned(), number(1));
+    fixture.memory.put_item("outbox", row);
+    assert_eq!(fixture.deliver().await, None);
+    assert!(fixture.accepted_by(STANDARD).is_empty());
+}

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use oncebox::dynamodb::CancelCode;
 use oncebox::operations::Selection;
 use oncebox::relay::PublishError;
 use oncebox_testing::{Fault, Operation, number, text};
@@ -94,12 +95,16 @@ async fn events_after_a_quarantined_row_do_not_wait_for_other_aggregates() {
 
 #[tokio::test(start_paused = true)]
 async fn a_rejected_row_that_cannot_be_quarantined_blocks_its_aggregate() {
-    let fixture = Fixture::new();
-    fixture.reject("a-1", 1);
-    fixture.store.always(Operation::Transact, Fault::Throttled);
-    fixture.write("Fifo", ["a-1", "a-2", "b-1"]);
-    assert_eq!(fixture.deliver().await.as_deref(), Some("a-1"));
-    assert_eq!((fixture.accepted_by(FIFO), fixture.rows()), (vec!["b-1".into()], vec!["a-1".into(), "a-2".into()]));
+    for fault in [Fault::Throttled, Fault::cancelled([CancelCode::ThrottlingError, CancelCode::None])] {
+        let fixture = Fixture::new();
+        fixture.reject("a-1", 2);
+        fixture.store.always(Operation::Transact, fault);
+        fixture.write("Fifo", ["a-1", "a-2", "b-1"]);
+        assert_eq!(fixture.deliver().await.as_deref(), Some("a-1"));
+        sleep(Duration::from_secs(600)).await;
+        assert_eq!(fixture.sweep().await.quarantined, 0);
+        assert_eq!((fixture.accepted_by(FIFO), fixture.rows()), (vec!["b-1".into()], vec!["a-1".into(), "a-2".into()]));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -225,6 +225,17 @@ async fn thousands_of_rows_wait_for_the_first_one_of_their_aggregate() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_row_waits_for_a_failed_one_although_thousands_between_them_have_another_route() {
+    let fixture = Fixture::new();
+    fixture.throttle("a-0000", 4);
+    fixture.write("Fifo", ["a-0000", "a-9999"]);
+    fixture.write("None", (1..4_500).map(|n| format!("a-{n:04}")));
+    sleep(OLD).await;
+    assert_eq!(fixture.sweep().await.read, 4_501);
+    assert!(fixture.accepted_by(FIFO).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_row_that_always_fails_does_not_keep_the_others_waiting() {
     let fixture = Fixture::new();
     // The first page has no other row for this destination, and neither has the second one at its beginning.

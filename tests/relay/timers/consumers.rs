@@ -164,6 +164,13 @@ fn the_event_inherits_from_its_cause_and_only_a_short_timer_counts_hops() {
 }
 
 #[test]
+fn a_chain_that_has_used_all_its_hops_can_continue_with_a_timer() {
+    let mut event = Envelope::new("/test", "1", Held::TYPE, &held(MINUTE)).unwrap();
+    event.hops = 100;
+    given().function(holds).when(SqsMessage::body(event.to_json().unwrap())).then_applied();
+}
+
+#[test]
 fn a_mistake_in_the_deployment_is_retried_and_an_invalid_timer_is_quarantined() {
     for (setting, value, problem) in [
         ("TIMERS_TABLE", "", "set TIMERS_TABLE"),
