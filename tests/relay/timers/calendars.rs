@@ -25,14 +25,11 @@ fn berlin() -> TimeZone {
     TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap()
 }
 
-/// Returns the local times of four ticks. `next` gets the first time, the number of the next tick, and the current due time.
-async fn ticks(
-    first: &str,
-    next: fn(ZonedDateTime, i32, Timestamp) -> Result<ZonedDateTime, jiff::Error>,
-) -> Vec<String> {
+/// Returns the local times of four ticks. `next` gets the first time and the number of the next tick.
+async fn ticks(first: &str, next: fn(ZonedDateTime, i32) -> Result<ZonedDateTime, jiff::Error>) -> Vec<String> {
     let renew = move |tick: Message<Tick>| async move {
         let n = tick.n + 1;
-        let due = next(tick.first.to_zoned_datetime(berlin()), n, tick.occurred_at().unwrap())?;
+        let due = next(tick.first.to_zoned_datetime(berlin()), n)?;
         Ok::<_, HandlerError>(Effects::new().schedule("unpaid", due.timestamp(), Tick { n, ..*tick }))
     };
     let (world, first) = (World::new(), first.parse().unwrap());
@@ -56,13 +53,18 @@ async fn ticks(
 #[tokio::test(start_paused = true)]
 async fn a_monthly_timer_returns_to_its_day_after_a_short_month() {
     assert!(PAGE.contains("`first.checked_add(n.months())`"));
-    let times = ticks("2027-01-31T08:00:00Z", |first, n, _| first.checked_add(n.months())).await;
+    let times = ticks("2027-01-31T08:00:00Z", |first, n| first.checked_add(n.months())).await;
     assert_eq!(times, ["31 Jan 09:00", "28 Feb 09:00", "31 Mar 09:00", "30 Apr 09:00"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_daily_timer_keeps_its_local_time_when_the_clocks_change() {
-    assert!(PAGE.contains("`due.to_zoned_datetime(zone).tomorrow()`"));
-    let times = ticks("2027-03-26T08:00:00Z", |_, _, due| due.to_zoned_datetime(berlin()).tomorrow()).await;
-    assert_eq!(times, ["26 Mar 09:00", "27 Mar 09:00", "28 Mar 09:00", "29 Mar 09:00"]);
+    assert!(PAGE.contains("`first.checked_add(n.days())`"));
+    for (first, expected) in [
+        ("2027-03-26T08:00:00Z", ["26 Mar 09:00", "27 Mar 09:00", "28 Mar 09:00", "29 Mar 09:00"]),
+        // On 28 March, 02:30 does not exist.
+        ("2027-03-26T01:30:00Z", ["26 Mar 02:30", "27 Mar 02:30", "28 Mar 03:30", "29 Mar 02:30"]),
+    ] {
+        assert_eq!(ticks(first, |first, n| first.checked_add(n.days())).await, expected);
+    }
 }
