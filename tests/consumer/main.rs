@@ -21,6 +21,7 @@ mod fifo_groups;
 mod final_discards;
 mod fixture;
 mod folded_reads;
+mod folded_refusals;
 mod folded_sources;
 mod folding;
 mod gaps;
