@@ -5,10 +5,11 @@ use std::time::Duration;
 use fastrand::Rng;
 use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::decode;
-use oncebox::dynamodb::{Table, Write};
+use oncebox::dynamodb::CancelCode::{ConditionalCheckFailed, None as Passed, ThrottlingError};
+use oncebox::dynamodb::{Store, Table, Write};
 use oncebox::effect::{Effects, OnConditionFailed, Reads};
 use oncebox::event::{Envelope, Message};
-use oncebox_testing::{Given, Operation, Scenario, SqsMessage, item, number, text};
+use oncebox_testing::{Fault, Given, Operation, Scenario, SqsMessage, item, number, text};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -297,4 +298,61 @@ fn a_false_guard_on_the_own_item_of_a_member_runs_it_again() {
         .when_batch(["b", "c"].map(|account| payment(account, Pay)))
         .then_verdicts(["applied", "applied"])
         .then_item("accounts", ["b"], paid(101));
+}
+
+/// The guard of `b` is false too, but a throttled transaction need not say so.
+#[test]
+fn a_false_condition_beside_a_throttled_member_causes_no_verdict() {
+    let handle = async |event: Message<Payment>, reads: Reads| {
+        let shared = Effects::new().apply(accounts().item("a").add("paid", 1));
+        if event.account == "throttled" {
+            return Ok::<_, HandlerError>(shared);
+        }
+        let is_equal = accounts().item("c").if_eq("paid", read(&reads, "b").await?);
+        Ok(shared.apply(accounts().item("b").set("seen", true)).apply_or(is_equal, OnConditionFailed::Stale))
+    };
+    let scenario = given().consumer(|kit| builder(kit).on(handle).build()).before_commit(|memory| {
+        ["b", "c"].iter().for_each(|id| memory.put_value("accounts", json!({"id": id, "paid": 7})));
+    });
+    let fault = Fault::cancelled([Passed, Passed, ConditionalCheckFailed, ThrottlingError, Passed]);
+    std::iter::repeat_n(fault, 4)
+        .fold(scenario, Scenario::with_fault)
+        .when_batch(["compares", "throttled"].map(|name| payment(name, Pay)))
+        .then_verdicts(["applied", "transient"]);
+}
+
+#[test]
+fn handlers_that_guard_no_value_read_again_when_their_stock_has_shrunk_or_is_deleted() {
+    let sell = async |event: Message<Payment>, reads: Reads| {
+        let stock = reads.get_item::<Account>(&accounts(), "a").await?.map_or(0, |stock| stock.paid);
+        if event.account == "slow" {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        let take = accounts().item("a").subtract("paid", 1).leaving_at_least(0);
+        Ok::<_, HandlerError>(if stock == 0 { Effects::new() } else { Effects::new().apply(take) })
+    };
+    let start = || given().put("accounts", json!({"id": "a", "paid": 2})).consumer(|kit| builder(kit).on(sell).build());
+    for speed in ["quick", "slow"] {
+        let sales = || [speed; 2].map(|speed| payment(speed, Pay));
+        let shrunk = start().before_commit(|memory| memory.put_value("accounts", json!({"id": "a", "paid": 1})));
+        shrunk.when_batch(sales()).then_verdicts(["applied"; 2]).then_item("accounts", ["a"], paid(0));
+
+        let deleted = start();
+        let memory = deleted.kit().memory().clone();
+        deleted.kit().store().before(Operation::Transact, async move || {
+            memory.delete_batch("accounts", vec![item([("id", text("a"))])]).await.unwrap();
+        });
+        deleted.when_batch(sales()).then_verdicts(["applied"; 2]).then_no_item("accounts", ["a"]);
+    }
+}
+
+/// A restore redoes events in the order of these times.
+#[test]
+fn the_times_in_the_inbox_rise_in_the_order_of_the_group() {
+    let scenario = given().consumer(|kit| builder(kit).on(count::<true>).build()).when_batch(payments(3));
+    let mut rows: Vec<Value> = scenario.kit().memory().values("inbox");
+    rows.sort_by_key(|row| row["pk"].to_string());
+    let receipt = |row: &Value| serde_json::from_str::<Value>(row["oncebox_receipt"].as_str().unwrap()).unwrap();
+    let times: Vec<_> = rows.iter().map(|row| receipt(row)["at"].as_i64().unwrap()).collect();
+    assert!(times[0] < times[1] && times[1] < times[2], "{times:?}");
 }

@@ -125,6 +125,23 @@ fn a_map_is_not_read_from_a_copy_that_is_older_than_a_write_of_the_batch() {
         .then_has("accounts", "a", json!({"mark": true, "paid": 1}));
 }
 
+#[test]
+fn a_map_is_not_put_back_while_a_neighbour_adds_an_attribute_in_another_transaction() {
+    let handle = async |event: Message<Payment>, reads: Reads| {
+        let count = Effects::new().apply(accounts().item("a").add("paid", 1));
+        Ok::<_, HandlerError>(match event.account.as_str() {
+            "mark" => Effects::new().apply(accounts().item("b").set("mark", true)),
+            "count" => count,
+            _ => count.apply(accounts().put(reads.get_item::<Flattened>(&accounts(), "b").await?.unwrap())),
+        })
+    };
+    given()
+        .consumer(|kit| builder(kit).on(handle).build())
+        .when_batch(["mark", "count", "put"].map(|name| payment(name, Pay)))
+        .then_applied()
+        .then_has("accounts", "b", json!({"mark": true}));
+}
+
 /// A way to find out how many seats are booked.
 #[derive(Debug, Clone, Copy)]
 enum Way {
@@ -269,4 +286,18 @@ fn an_event_does_not_pass_a_refused_one_of_its_message() {
         ["a"],
         paid(12),
     );
+}
+
+#[test]
+fn an_event_of_a_fifo_message_does_not_pass_one_whose_commit_fails() {
+    let book = async |event: Message<Payment>| {
+        let change = accounts().item("a").add("paid", &event.account).leaving_at_least(0);
+        Ok::<_, HandlerError>(Effects::new().apply(change))
+    };
+    given()
+        .fifo()
+        .consumer(|kit| builder(kit).decode(words()).on(book).build())
+        .when(SqsMessage::body("5 -10 7"))
+        .then_retried([0])
+        .then_item("accounts", ["a"], paid(5));
 }

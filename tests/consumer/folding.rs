@@ -186,6 +186,35 @@ fn an_unknown_outcome_repeats_the_whole_group_with_its_token() {
 }
 
 #[test]
+fn a_conflict_after_an_unknown_outcome_does_not_make_a_group_its_own_duplicate() {
+    books(given())
+        .with_fault(Fault::ResponseLost)
+        .with_fault(Fault::cancelled([Passed, Passed, Passed, Passed, TransactionConflict]))
+        .when_batch(ones(2))
+        .then_verdicts(["applied"; 2])
+        .then_item("accounts", ["a"], paid(2));
+}
+
+#[test]
+fn a_group_whose_outcome_stays_unknown_is_retried() {
+    let scenario = (0..6).fold(books(given()), |scenario, _| scenario.with_fault(Fault::ResponseLost));
+    let scenario = scenario.when_batch(ones(2)).then_verdicts(["transient"; 2]);
+    scenario.retried().then_verdicts(["duplicate"; 2]).then_item("accounts", ["a"], paid(2));
+}
+
+#[test]
+fn additions_commit_together_with_conditional_writes_that_do_not_fold() {
+    let both = async |_: Message<Moved>| {
+        let limited = accounts().item("b").add("paid", 1).if_lt("paid", 10);
+        Ok::<_, HandlerError>(Effects::new().apply(accounts().item("a").add("paid", 1)).apply(limited))
+    };
+    let scenario = given().consumer(|kit| builder(kit).on(both).build());
+    // Each event needs one transaction. Throttling would end an endless series of probes.
+    let scenario = (0..3).fold(scenario, |scenario, _| scenario.with_fault(Fault::Pass));
+    scenario.with_constant_fault(Fault::Throttled).when_batch(ones(3)).then_item("accounts", ["b"], paid(3));
+}
+
+#[test]
 fn a_conflict_is_no_failure_however_often_it_happens() {
     let scenario = books(given());
     for _ in 0..7 {
