@@ -63,3 +63,18 @@ fn a_handler_runs_again_if_its_read_is_outdated() {
         .then_applied()
         .then_item("accounts", ["a"], paid(11));
 }
+
+#[test]
+fn a_condition_that_keeps_the_highest_value_needs_no_placeholder_for_a_name() {
+    let raise = async |event: Message<Payment>| {
+        let update = Update::builder()
+            .table_name("accounts")
+            .key("id", text(&event.account))
+            .update_expression("SET paid = :new")
+            .condition_expression("paid < :new")
+            .expression_attribute_values(":new", number(5));
+        Ok::<_, HandlerError>(Effects::new().update_or(update.build()?, OnConditionFailed::Stale))
+    };
+    let scenario = given().consumer(|kit| builder(kit).on(raise).build());
+    scenario.when(payment("a", Pay)).then_applied().then_item("accounts", ["a"], paid(5));
+}

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use aws_sdk_dynamodb::types::{AttributeValue, Delete};
+use aws_sdk_dynamodb::types::{AttributeValue, Delete, Update};
 use oncebox::consumer::{Consumer, HandlerError};
-use oncebox::dynamodb::{Item, Table};
+use oncebox::dynamodb::{CancelCode, CancelReason, Item, Store, Table, Write};
 use oncebox::effect::{Effects, OnConditionFailed, Reads};
 use oncebox::event::Message;
 use oncebox::outbox::{CommitError, Outbox, Transaction};
@@ -363,4 +363,177 @@ fn a_false_guard_on_an_item_with_many_attributes_runs_the_handler_again() {
         Ok(Effects::new().apply_or(set.if_exists(), OnConditionFailed::Stale))
     };
     runs(given().item("accounts", wide), count, pays_ten).1.then_item("accounts", ["a"], paid(11));
+}
+
+fn consumer_of<F: Future<Output = Result<Effects, HandlerError>> + Send + 'static>(
+    given: Given,
+    handler: fn(Reads) -> F,
+) -> Scenario<Consumer> {
+    given.consumer(|kit| builder(kit).on(move |_: Message<Payment>, reads: Reads| handler(reads)).build())
+}
+
+#[test]
+fn a_false_condition_keeps_its_meaning_beside_a_true_guard_or_an_addition_to_none() {
+    let both = |reads: Reads| async move {
+        reads.get_item::<Value>(&accounts(), "a").await?;
+        Ok(Effects::new()
+            .apply(accounts().item("a").add("paid", 1))
+            .update_or(pay("missing")?, OnConditionFailed::Stale))
+    };
+    for given in [given(), with_none()] {
+        consumer_of(given, both).when(payment("a", Pay)).then_stale();
+    }
+}
+
+#[test]
+fn a_false_condition_keeps_its_meaning_if_the_guard_is_left_out() {
+    let replace = |reads: Reads| async move {
+        let mut account: Value = reads.get_item(&accounts(), "a").await?.unwrap();
+        (0..200).for_each(|name| account[format!("n{name}")] = json!(0));
+        Ok(Effects::new().apply_or(accounts().put(account).if_eq("paid", 5), OnConditionFailed::Stale))
+    };
+    consumer_of(given(), replace).when(payment("a", Pay)).then_stale();
+}
+
+#[test]
+fn the_nested_names_of_an_update_take_no_room_in_its_guard() {
+    let count = |reads: Reads| async move {
+        let account: Value = reads.get_item(&accounts(), "a").await?.unwrap();
+        let paths: Vec<_> = (0..150).map(|name| format!("seats.#n{name}")).collect();
+        let update = Update::builder()
+            .table_name("accounts")
+            .key("id", text("a"))
+            .update_expression(format!("SET paid = :paid REMOVE {}", paths.join(", ")))
+            .set_expression_attribute_names(Some(
+                (0..150).map(|name| (format!("#n{name}"), name.to_string())).collect(),
+            ))
+            .expression_attribute_values(":paid", number(account["paid"].as_u64().unwrap() + 1));
+        Ok(Effects::new().update(update.build()?))
+    };
+    let given = given().put("accounts", json!({"id": "a", "paid": 0, "seats": {}}));
+    runs(given, count, pays_ten).1.then_item("accounts", ["a"], paid(11));
+}
+
+fn with_none() -> Given {
+    given().put("accounts", json!({"id": "a", "paid": null}))
+}
+
+/// Adds conditions that are true. An expression has room for 150, including those of the guard.
+fn with_conditions(write: Write, count: usize) -> Write {
+    (0..count).fold(write, |write, _| write.if_ne("other", 1))
+}
+
+/// The first transaction is invalid, the second fetches the item, and the third replaces the `NULL`.
+#[test]
+fn an_addition_to_none_loses_no_update() {
+    let add = |_| async { Ok(Effects::new().apply(accounts().item("a").add("paid", 1))) };
+    let scenario =
+        consumer_of(with_none(), add).with_fault(Fault::Pass).with_fault(Fault::Pass).before_commit(pays_ten);
+    scenario.when(payment("a", Pay)).then_applied().then_item("accounts", ["a"], paid(11));
+}
+
+#[test]
+fn an_addition_to_none_is_refused_if_its_conditions_leave_no_room_to_protect_it() {
+    let add = |reads: Reads| async move {
+        reads.get_item::<Value>(&accounts(), "a").await?;
+        Ok(Effects::new().apply(with_conditions(accounts().item("a").add("paid", 1), 150)))
+    };
+    consumer_of(with_none(), add).when(payment("a", Pay)).then_verdicts(["permanent"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_addition_to_none_does_not_displace_the_guard() {
+    let (memory, store, outbox) = producer();
+    set(&memory, "paid", number(0));
+    let stored = |memory: &MemoryStore| memory.value::<Account>("accounts", "a").unwrap().paid;
+    let (first, third) = (memory.clone(), memory.clone());
+    store
+        .before(Operation::Transact, async move || set(&first, "visits", AttributeValue::Null(true)))
+        .on(Operation::Transact, Fault::Pass)
+        .on(Operation::Transact, Fault::Pass)
+        .before(Operation::Transact, async move || set(&third, "paid", number(stored(&third) + 10)));
+    let count = async |reads: Reads| {
+        let write = accounts().item("a").set("paid", read(&reads, "a").await?.paid + 1).add("visits", 1);
+        Ok::<_, oncebox::Error>((Transaction::new().apply(with_conditions(write, 147)), ()))
+    };
+    let mut committed = 0;
+    for _ in 0..3 {
+        committed += u32::from(outbox.run(count).await.is_ok());
+    }
+    assert_eq!(stored(&memory), committed + 10);
+}
+
+#[test]
+fn the_message_of_an_invalid_addition_is_not_taken_for_its_item() {
+    let add = |_| async {
+        Ok(Effects::new().apply_or(accounts().item("a").add("paid", 1).if_exists(), OnConditionFailed::Stale))
+    };
+    // DynamoDB gives a message, which the in-memory one leaves out.
+    let message = item([("oncebox:message", text("An operand in the update expression has an incorrect data type"))]);
+    let invalid = CancelReason { code: CancelCode::ValidationError, item: Some(message) };
+    consumer_of(with_none(), add)
+        .with_fault(Fault::Cancelled(vec![CancelReason::new(CancelCode::None), invalid]))
+        .when(payment("a", Pay))
+        .then_applied()
+        .then_item("accounts", ["a"], paid(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_cannot_take_from_none() {
+    let (memory, _, outbox) = producer();
+    set(&memory, "paid", AttributeValue::Null(true));
+    let take = accounts().item("a").subtract("paid", 1).leaving_at_least(0);
+    let result = outbox.commit(Transaction::new().apply(take)).await;
+    assert!(matches!(result, Err(CommitError::ConditionFailed { .. })), "{result:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_that_adds_to_none_learns_that_the_item_is_deleted() {
+    let (memory, store, outbox) = producer();
+    set(&memory, "paid", AttributeValue::Null(true));
+    store.on(Operation::Transact, Fault::Pass).before(Operation::Transact, async move || {
+        memory.delete_batch("accounts", vec![item([("id", text("a"))])]).await.unwrap();
+    });
+    let result = outbox.commit(Transaction::new().apply(accounts().item("a").add("paid", 1).if_exists())).await;
+    assert!(matches!(result, Err(CommitError::ConditionFailed { .. })), "{result:?}");
+}
+
+#[test]
+fn a_false_condition_outranks_the_addition_to_a_string_that_it_prevents() {
+    let add = |reads: Reads| async move {
+        read(&reads, "a").await?;
+        Ok(Effects::new().apply_or(accounts().item("a").add("note", 1).if_eq("paid", 5), OnConditionFailed::Stale))
+    };
+    let given = given().put("accounts", json!({"id": "a", "paid": 0, "note": "closed"}));
+    consumer_of(given, add).when(payment("a", Pay)).then_stale();
+}
+
+/// Another process closes `b`, and notes that in `a`. The guard of `a` is therefore false.
+#[test]
+fn an_addition_to_a_string_is_not_quarantined_while_throttling_hides_a_guard() {
+    let add = |reads: Reads| async move {
+        let open = if read(&reads, "a").await?.paid == 0 { "b" } else { "c" };
+        Ok(Effects::new().apply(accounts().item("a")).apply(accounts().item(open).add("paid", 1).leaving_at_least(0)))
+    };
+    let closed = || item([("id", text("b")), ("paid", text("closed"))]);
+    let mut reasons = Vec::from([CancelCode::None, CancelCode::ThrottlingError].map(CancelReason::new));
+    reasons.push(CancelReason { code: CancelCode::ConditionalCheckFailed, item: Some(closed()) });
+    let scenario = consumer_of(given(), add).before_commit(move |memory| {
+        memory.put_item("accounts", closed());
+        pays_ten(memory);
+    });
+    let scenario = std::iter::repeat_n(Fault::Cancelled(reasons), 4).fold(scenario, Scenario::with_fault);
+    scenario.when(payment("a", Pay)).then_verdicts(["transient"]).retried().then_item("accounts", ["c"], paid(1));
+}
+
+#[test]
+fn a_duplicate_outranks_a_false_guard() {
+    let hangs_at_ten = |reads: Reads| async move {
+        match read(&reads, "a").await?.paid {
+            ..10 => count(reads).await,
+            _ => std::future::pending().await,
+        }
+    };
+    let event = || payment("a", Pay).id("1");
+    consumer_of(given(), hangs_at_ten).when(event()).before_commit(pays_ten).when(event()).then_duplicate();
 }
