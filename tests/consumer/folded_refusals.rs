@@ -10,13 +10,15 @@ use oncebox::dynamodb::{Table, Write};
 use oncebox::effect::OnConditionFailed::{Permanent, Rerun, Stale};
 use oncebox::effect::{Effects, Reads};
 use oncebox::event::Message;
-use oncebox_testing::{Fault, MemoryStore, Scenario, SqsMessage};
+use oncebox_testing::{
+    Fault, MemoryStore, Operation, PausedClock, Scenario, ScriptedStore, SqsBatch, SqsMessage, database,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use self::Step::*;
 use crate::fixture::Does::Pay;
-use crate::fixture::{Payment, builder, given, paid, payment};
+use crate::fixture::{Function, Payment, builder, event_json, given, paid, payment};
 
 /// A part of a handler's work. The account `a` has the stock, `b` a balance, and `c` a text.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -245,4 +247,32 @@ fn a_cancellation_without_reasons_does_not_show_that_a_write_is_valid() {
         .when_batch([does(&[Take(1), Credit]), does(&[Take(1)]), does(&[Take(1), AddToText])])
         .retried()
         .then_verdicts(["stale", "stale", "permanent"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn events_with_conditions_on_two_items_commit_after_a_refusal_has_returned_one_of_them() {
+    let handle = async |event: Message<Payment>| {
+        let add =
+            |id: &str, limit| Table::new("accounts", ["id"]).folding().item(id).add("paid", 1).if_lt("paid", limit);
+        Ok::<_, HandlerError>(match event.account.as_str() {
+            "refused" => Effects::new().apply_or(add("a", 0), Stale),
+            ids => ids.split(' ').fold(Effects::new(), |effects, id| effects.apply_or(add(id, 100), Stale)),
+        })
+    };
+    for (ids, verdict, times) in [("a b", "applied", 2), ("a b c", "applied", 20), ("a b missing", "stale", 3)] {
+        let function = Function::new();
+        let store = ScriptedStore::new(function.memory.clone());
+        // Without this limit, endless transactions would hang the test.
+        (0..20).for_each(|_| _ = store.on(Operation::Transact, Fault::Pass));
+        store.always(Operation::Transact, Fault::Throttled);
+        let consumer = Consumer::new("payments", database(store)).inbox("inbox").on(handle).build().unwrap();
+
+        let mut batch = SqsBatch::standard("q").record("first", &event_json("first", "refused", Pay));
+        for id in (0..times).map(|id| id.to_string()) {
+            batch = batch.record(&id, &event_json(&id, ids, Pay));
+        }
+        let results = consumer.process(&batch.to_json(), PausedClock::start().deadline_in(5_000)).await.unwrap();
+        assert!(results[1..].iter().all(|result| result.verdict.name() == verdict), "{ids}: {results:?}");
+        assert_eq!(function.paid("b"), if verdict == "applied" { times } else { 0 });
+    }
 }

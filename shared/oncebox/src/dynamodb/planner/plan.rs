@@ -194,9 +194,13 @@ impl Planner {
             return self.send(id, Group::alone(id, commit), pace, now);
         }
         // Conditions can fold only on a copy. A probe returns one, without the permission to read.
+        // Its response replaces the returned copies of all the commit's items, so probes for some of them would never end.
+        let mut needed =
+            commit.intents.iter().filter(|intent| intent.needs_probe()).filter_map(|intent| intent.item.as_ref());
+        let has_copy = needed.any(|item| self.returned.contains_key(item));
         let mut is_probe = false;
         for (intent, action) in commit.intents.iter_mut().zip(&mut commit.actions) {
-            let Some(item) = intent.item.as_ref().filter(|item| !self.returned.contains_key(item)) else { continue };
+            let Some(item) = intent.item.as_ref().filter(|_| !has_copy) else { continue };
             if intent.needs_probe() && (has_next || self.commits_in(Lane::of(item)).next().is_some()) {
                 is_probe |= intent.probe(action);
             }
