@@ -11,7 +11,7 @@ use oncebox_testing::text;
 use oncebox_tests::Paid;
 use serde_json::json;
 
-use crate::fixture::{Fixture, QUEUE, STANDARD};
+use crate::fixture::{Fixture, QUEUE, ROUTES, STANDARD};
 use crate::sdk_system::{QUEUES, Sent, System, TOPICS, paid};
 
 const TENANT: &str = "Bar \"Müller\" \\ \t🙂";
@@ -99,6 +99,15 @@ async fn the_types_in_a_row_of_another_language_change_only_if_sns_would_not_tak
         let sent = system.sent();
         assert_attribute(&sent, "event_type", exact, escaped);
         assert_attribute(&sent, "aggregate_type", exact, escaped);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_control_character_that_sqs_rejects_fails_no_commit_for_a_topic() {
+    for (route, is_accepted) in [("Both", true), ("TopicAndQueue", false)] {
+        let outbox = Outbox::new(Fixture::new().database, "outbox", "/test").routes(ROUTES.parse().unwrap());
+        let result = outbox.commit(Transaction::new().emit(paid().attribute("tenant", "a\u{b}").route(route))).await;
+        assert_eq!(result.is_ok(), is_accepted, "{result:?}");
     }
 }
 

@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use super::destination::{Destination, InvalidRoutes, Service, TOPIC_BYTES};
+use super::escape::escaped_for_sns;
 use super::missing::Missing;
 use super::{Row, routes_json};
 use crate::dynamodb::{MAX_ITEM_BYTES, item_bytes};
@@ -61,7 +62,9 @@ impl Routes {
         if let Some((max_bytes, bytes)) = sizes.filter(|(max_bytes, bytes)| bytes > max_bytes).min() {
             return Err(too_large(row, bytes, max_bytes));
         }
-        for (part, text) in row.message_attributes().chain([("body", &*row.body)]) {
+        let has_only_topics = !destinations.is_empty() && destinations.iter().all(|one| one.service() == Service::Sns);
+        let as_sent = |(name, value)| (name, if has_only_topics { escaped_for_sns(value) } else { value.into() });
+        for (part, text) in row.message_attributes().map(as_sent).chain([("body", row.body.as_str().into())]) {
             if let Some(character) = text.chars().find(|character| !is_accepted(*character)) {
                 let code = character as u32;
                 return Err(format!(
