@@ -216,7 +216,8 @@ impl Remedy<'_> {
             ],
             Some(Reason::Malformed) => {
                 let choice = if self.is_applied_since() {
-                    "this event has been applied since, so skip the edit, and only discard its message"
+                    "an event with this id has been applied since; if this is another event, correct it and send it \
+                     back, otherwise discard it"
                 } else {
                     "if this should be an event, correct it and send it back, otherwise discard it"
                 };
