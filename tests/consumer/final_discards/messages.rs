@@ -19,6 +19,14 @@ fn payments(count: u32) -> String {
     Vec::from_iter((1..=count).map(|id| event_json(&id.to_string(), "a", Pay))).join("\n")
 }
 
+/// Returns a copy of one upload, with this id of EventBridge.
+fn upload(id: &str) -> String {
+    let detail = json!({"bucket": {"name": "uploads"}, "object": {"key": "a.csv", "sequencer": "0A"}});
+    let time = "2027-01-15T07:59:00Z";
+    json!({"version": "0", "id": id, "source": "aws.s3", "detail-type": "Object Created", "time": time, "detail": detail})
+            .to_string()
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_message_that_does_not_identify_its_event_is_refused() {
     let bank = Bank::new();
@@ -68,12 +76,6 @@ async fn a_decoder_finds_its_id_in_the_attributes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_copy_of_a_services_event_is_a_duplicate_under_any_id_of_the_bus() {
-    let upload = |id: &str| {
-        let detail = json!({"bucket": {"name": "uploads"}, "object": {"key": "a.csv", "sequencer": "0A"}});
-        let time = "2027-01-15T07:59:00Z";
-        json!({"version": "0", "id": id, "source": "aws.s3", "detail-type": "Object Created", "time": time, "detail": detail})
-            .to_string()
-    };
     for first in [None, Some("b-0"), Some("b-1")] {
         let bank = Bank::new();
         let builder = || bank.builder().decode(decode::event_bridge());
@@ -94,6 +96,24 @@ async fn a_copy_of_a_services_event_is_a_duplicate_under_any_id_of_the_bus() {
             assert_eq!(bank.dry_run(&consumer, &upload(id)).await["discarded"], true);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_in_quarantine_under_the_first_key_is_discarded_once_the_inbox_can_be_read() {
+    let bank = Bank::new();
+    let builder = || bank.builder().decode(decode::event_bridge());
+    let waits = async |_: Message<Value>| Err::<Effects, _>(HandlerError::transient("the bank is closed"));
+    bank.deliver(&builder().on_type("Object Created", waits).build().unwrap(), &upload("b-0")).await;
+    let rejects = async |_: Message<Value>| Err::<Effects, _>(HandlerError::permanent("the account is blocked"));
+    let consumer = builder().on_type("Object Created", rejects).build().unwrap();
+    bank.deliver(&consumer, &upload("b-1")).await;
+    let message = bank.quarantined().await;
+
+    bank.store.always(Operation::Get, Fault::Throttled);
+    assert_eq!(bank.refusal(&consumer, &message).await, Cause::Unavailable);
+    bank.store.always(Operation::Get, Fault::Pass);
+    assert_eq!(bank.discard(&consumer, &message).await.unwrap().events[0].key, "aws.s3#b-0");
+    assert_eq!(bank.deliver(&consumer, &upload("b-0")).await, "duplicate");
 }
 
 #[tokio::test(start_paused = true)]
@@ -132,4 +152,14 @@ async fn a_repeat_continues_with_the_remaining_events() {
     let report = bank.discard(&consumer, &message).await.unwrap();
     assert_eq!((report.events.len(), report.finished), (149, 1));
     assert_eq!((bank.deliver(&consumer, &payments(150)).await, bank.paid()), ("duplicate", 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_event_whose_row_cannot_be_written_is_not_reported_as_applied() {
+    let bank = Bank::new();
+    let message = bank.rejected(with_lines(&bank), &payments(2)).await;
+    bank.store.always(Operation::Transact, Fault::Throttled);
+    let refusal = bank.commit(&with_lines(&bank).on(handle).build().unwrap(), &message).await.unwrap_err();
+    assert_eq!(refusal.cause, Cause::Unavailable);
+    assert!(!refusal.error.contains("has been applied"), "{refusal}");
 }

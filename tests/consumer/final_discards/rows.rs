@@ -124,6 +124,22 @@ async fn a_discard_succeeds_only_with_its_row_and_a_repeat_finishes_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_discard_whose_responses_are_lost_finds_its_row() {
+    let bank = Bank::new();
+    let message = bank.rejected(bank.builder(), &payment()).await;
+    bank.store.always(Operation::Transact, Fault::ResponseLost);
+    assert!(bank.commit(&bank.paying(), &message).await.unwrap().events[0].was_discarded);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_event_whose_handler_was_removed_stays_discarded_when_the_handler_returns() {
+    let bank = Bank::new();
+    let message = bank.rejected(bank.builder(), &payment()).await;
+    bank.discard(&bank.builder().on_type("Other", handle).build().unwrap(), &message).await.unwrap();
+    assert_eq!((bank.deliver(&bank.paying(), &payment()).await, bank.paid()), ("duplicate", 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_consumer_whose_commits_write_no_row_refuses() {
     let bank = Bank::new();
     let message = bank.rejected(bank.builder(), &event(1)).await;
