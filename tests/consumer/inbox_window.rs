@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use oncebox::config::Reader;
-use oncebox::consumer::{Builder, Config, Consumer, HandlerError};
+use oncebox::consumer::{Builder, Config, Consumer, HandlerError, Verdict};
 use oncebox::dynamodb::Database;
 use oncebox::effect::{Insert, Upsert};
 use oncebox::event::Message;
 use oncebox::inbox::Retention;
 use oncebox::time::Deadline;
-use oncebox_testing::{MemoryStore, SqsBatch, database, item, number, text};
+use oncebox_testing::{Fault, MemoryStore, Operation, ScriptedStore, SqsBatch, database, item, number, text};
 use serde_json::json;
 
 use crate::fixture::{Payment, handle};
@@ -46,11 +46,18 @@ impl Tables {
         self.1.store().delete_batch(table, vec![item([(key, text(value))])]).await.unwrap();
     }
 
-    async fn verdict(&self, consumer: &Consumer, body: &str) -> &'static str {
-        let deadline = Deadline::after(self.1.now(), Duration::from_secs(5));
-        let predicted = consumer.dry_run([body], deadline).await.remove(0);
+    fn deadline(&self) -> Deadline {
+        Deadline::after(self.1.now(), Duration::from_secs(5))
+    }
+
+    async fn deliver(&self, consumer: &Consumer, body: &str) -> Verdict {
         let batch = SqsBatch::standard("q").record("m", body).to_json();
-        let verdict = consumer.process(&batch, deadline).await.unwrap().remove(0).verdict;
+        consumer.process(&batch, self.deadline()).await.unwrap().remove(0).verdict
+    }
+
+    async fn verdict(&self, consumer: &Consumer, body: &str) -> &'static str {
+        let predicted = consumer.dry_run([body], self.deadline()).await.remove(0);
+        let verdict = self.deliver(consumer, body).await;
         assert_eq!(verdict, predicted, "the delivery and its dry run differ");
         verdict.name()
     }
@@ -135,4 +142,18 @@ async fn an_old_copy_does_not_bring_back_an_erased_item() {
         assert_eq!(tables.verdict(&consumer, &body).await, "too_old");
         assert!(tables.0.items("ledger").is_empty());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_copy_is_retried_while_its_item_cannot_be_read() {
+    let Tables(memory, _) = Tables::new();
+    let store = ScriptedStore::new(memory.clone());
+    let tables = Tables(memory, database(store.clone()));
+    let insert = async |_: Message<Payment>| anyhow::Ok(Insert::once("ledger", ["id"], item([("id", text("a"))])));
+    let (consumer, body) = (tables.builder(90).try_on(insert).build().unwrap(), event("1", tables.1.now()));
+    assert_eq!(tables.verdict(&consumer, &body).await, "applied");
+    tables.wait(100).await;
+    store.on(Operation::Get, Fault::Throttled);
+    assert_eq!(tables.deliver(&consumer, &body).await.name(), "transient");
+    assert_eq!(tables.verdict(&consumer, &body).await, "duplicate");
 }
