@@ -5,6 +5,7 @@ use oncebox::restore::{Doubt, Lost, Wait};
 use oncebox_tests::Paid;
 use serde_json::Value;
 
+use super::counter::reorder;
 use super::shop::Shop;
 use super::{accept, waiting};
 
@@ -39,4 +40,15 @@ async fn a_corrected_handler_repairs_wrong_writes_but_no_omitted_write_and_no_em
     let listed = Vec::from_iter(restore.doubts().into_iter().map(|(event, doubt)| (event.answer.id.as_str(), doubt)));
     assert_eq!(listed, [("writes", Doubt::OtherWrites), ("emits", Doubt::OtherWrites)]);
     assert_eq!((shop.n("balance"), shop.memory.items("outbox")), (2, emitted));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_now_writes_without_its_call_waits() {
+    let mut shop = Shop { configure: |builder| builder.on_type("Bill", reorder), ..Shop::new() };
+    shop.set("stock", 0);
+    let backup = shop.backup().await;
+    assert_eq!(shop.send("Bill", "calls").await, "applied");
+    shop.restore(&backup).await;
+    shop.configure = |builder| builder.on_type("Bill", corrected);
+    assert_eq!((shop.redo().await, shop.n("balance")), (waiting([("calls", Some(Wait::Differs))]), 0));
 }

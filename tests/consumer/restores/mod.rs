@@ -1,8 +1,10 @@
 //! A restore redoes writes, and nothing else.
 
+mod again;
 mod by_hand;
 mod corrected;
 mod counter;
+mod edges;
 mod neighbours;
 mod order;
 mod other_aggregates;
@@ -21,7 +23,7 @@ use oncebox::config::Reader;
 use oncebox::consumer::Config;
 use oncebox::inbox::{InboxLayout, InboxTable};
 use oncebox::restore::{Decision, Spans, Wait};
-use oncebox_testing::text;
+use oncebox_testing::{Operation, SqsBatch, text};
 use oncebox_tests::{Behaviour, Work};
 use serde_json::json;
 use shop::{DAY, Shop, TIMEOUT, event, wait};
@@ -96,6 +98,35 @@ async fn copies_from_the_queue_are_redone_once_in_every_layout() {
             assert_eq!(shop.deliver(&shop.kept[0], 1).await, "duplicate");
             assert_eq!((shop.n("booked"), shop.sent()), (1, [1, 1, 0]), "{:?}", shop.inbox);
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_loses_the_race_for_the_redo_is_a_duplicate() {
+    let mut shop = Shop::new();
+    let backup = shop.backup().await;
+    shop.send("Book", "lost").await;
+    shop.restore(&backup).await;
+    let (other, deadline) = (shop.consumer(), shop.deadline());
+    let batch = SqsBatch::standard("shop").record("m-2", &shop.kept[0]).to_json();
+    shop.store.before(Operation::Transact, async move || drop(other.process(&batch, deadline).await.unwrap()));
+    assert_eq!((shop.deliver(&shop.kept[0], 1).await, shop.n("booked")), ("duplicate", 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_is_redone_by_its_row_although_the_consumer_may_write_no_more_rows() {
+    for has_rows in [true, false] {
+        let mut shop = Shop::new();
+        shop.set("stock", 0);
+        let backup = shop.backup().await;
+        shop.send("Change", "emits").await;
+        shop.send_body(event("Change", "schedules", json!({"timer": true}))).await;
+        shop.restore(&backup).await;
+        if !has_rows {
+            shop.configure = |builder| builder.remember_in_items_only();
+        }
+        assert_eq!((shop.redo().await, shop.forecast().await), (vec![], vec![]), "{has_rows}");
+        assert_eq!((shop.n("stock"), shop.sent()), (2, [1, 1, 0]), "{has_rows}");
     }
 }
 

@@ -6,7 +6,7 @@ use oncebox::restore::{Doubt, Wait};
 use oncebox_testing::{SqsBatch, text};
 use serde_json::{Value, json};
 
-use super::counter::{body, redo, restore_same, send, shop};
+use super::counter::{body, redo, restore_same, sell, send, shop, step};
 use super::shop::{event, wait};
 use super::{done, lost, waiting};
 
@@ -127,6 +127,16 @@ async fn a_redo_is_named_if_a_later_event_has_written_its_item_first() {
             assert_eq!(redo(&shop).await, named);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stale_change_overtakes_nothing() {
+    let (mut shop, backup) = shop().await;
+    shop.configure = |builder| builder.on_type("Step", step).on_type("sell", sell);
+    send(&mut shop, &["set 5"]).await;
+    shop.restore(&backup).await;
+    assert_eq!(shop.send_body(body(1, "sell").replace(r#""subject":"1""#, r#""subject":"0""#)).await, "stale");
+    assert_eq!((redo(&shop).await, shop.n("stock")), (vec![], 5));
 }
 
 #[tokio::test(start_paused = true)]

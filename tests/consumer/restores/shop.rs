@@ -37,7 +37,7 @@ pub(super) struct Shop {
 }
 
 #[derive(Clone)]
-pub(super) struct Backup(Timestamp, Vec<Item>);
+pub(super) struct Backup(pub(super) Timestamp, Vec<Item>);
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -138,7 +138,7 @@ pub(super) async fn change(order: Order) -> Result<Change, HandlerError> {
     })
 }
 
-async fn project(order: Order) -> Result<Either<Insert, Upsert>, HandlerError> {
+pub(super) async fn project(order: Order) -> Result<Either<Insert, Upsert>, HandlerError> {
     let key = item([("id", text(order["item"].as_str().unwrap_or(order.id())))]);
     let name = order["attribute"].as_str().unwrap_or("n");
     Ok(match order["insert"].as_bool() {

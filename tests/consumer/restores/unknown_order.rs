@@ -170,6 +170,17 @@ async fn every_command_names_an_event_that_was_in_its_queue_at_the_backup() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn every_command_names_an_event_from_the_instant_of_the_backup() {
+    let (mut shop, backup) = shop_without_rows().await;
+    send(&mut shop, &["set 15"]).await;
+    assert_eq!(shop.send_body(dated(&body(1, "sell"), backup.0)).await, "applied");
+    shop.restore(&backup).await;
+    for _ in 0..2 {
+        assert_eq!(redo(&shop).await, [(1, Doubt::UnknownOrder)]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_second_restore_does_not_name_the_old_events_of_the_first() {
     let (mut shop, backup) = shop_without_rows().await;
     for _ in 0..2 {

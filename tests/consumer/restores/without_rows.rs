@@ -10,7 +10,7 @@ use oncebox::restore::{Answers, Consumers, Request, Spans, Wait};
 use oncebox_testing::{item, number, text};
 use serde_json::json;
 
-use super::shop::{Shop, TIMEOUT, change, dated, event, wait};
+use super::shop::{Shop, TIMEOUT, change, dated, event, project, wait};
 use super::{accept, done, waiting};
 
 async fn debit(amount: Message<i64>) -> Result<Change, HandlerError> {
@@ -29,6 +29,7 @@ impl Consumers for WithoutInbox<'_> {
         builder
             .restore_span(from, until)
             .on_type("Debit", debit)
+            .on_type("Project", project)
             .build()
             .unwrap()
             .answer_restore(request, shop.deadline())
@@ -125,6 +126,18 @@ async fn a_change_without_a_row_leaves_timers_as_they_are() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_change_from_the_last_instant_of_the_span_does_not_set_its_timer_again() {
+    let mut shop = Shop { configure: |builder| builder.remember_in_items_only(), ..Shop::new() };
+    shop.set("stock", 0);
+    let backup = shop.backup().await;
+    let end = shop.database.now();
+    shop.send_body(dated(&event("Change", "last", json!({"timer": true})), end)).await;
+    shop.restore(&backup).await;
+    shop.spans[0].1 = end;
+    assert_eq!((shop.decide("last", accept()).await, shop.n("stock"), shop.sent()), (vec![], 1, [0, 1, 0]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_event_that_would_have_left_a_row_is_not_lost_without_one() {
     let mut shop = Shop { configure: |builder| builder.remember_in_items_only(), ..Shop::new() };
     let backup = shop.backup().await;
@@ -153,4 +166,15 @@ async fn an_event_without_a_row_stays_done() {
         assert_eq!((shop.redo().await, shop.deliver(&shop.kept[0], 1).await), (vec![], "duplicate"));
         assert_eq!((shop.n("account"), shop.memory.items("inbox").len()), (70, has_inbox.into()));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_finished_upsert_does_not_replace_the_operators_write_without_an_inbox() {
+    let mut shop = Shop { configure: |builder| builder.remember_in_items_only(), ..Shop::new() };
+    let backup = shop.backup().await;
+    shop.send_body(dated(&event("Project", "view", json!({})), shop.database.now())).await;
+    shop.restore(&backup).await;
+    shop.set("view", 70);
+    assert!(shop.find().await.run(&WithoutInbox(&shop), |_| Some(done())).await.unwrap().is_empty());
+    assert_eq!(shop.n("view"), 70);
 }

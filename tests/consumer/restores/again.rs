@@ -1,0 +1,73 @@
+//! What a restore must remember of an earlier one, and what it must forget.
+
+use oncebox::restore::{Doubt, Wait};
+
+use super::counter::{redo, restore_same, send, shop};
+use super::shop::Shop;
+use super::{accept, done, waiting};
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_with_one_of_three_replaced_commits_does_not_get_the_event_again() {
+    for commit in 0..3 {
+        let mut shop = Shop::new();
+        let (empty, mut backups) = (shop.backup().await, Vec::new());
+        shop.send("Book", "1").await;
+        for _ in 0..3 {
+            backups.push(shop.backup().await);
+            shop.restore(&empty).await;
+            assert_eq!(shop.redo().await, []);
+        }
+        shop.restore(&backups[commit]).await;
+        assert_eq!((shop.redo().await, shop.n("booked")), (vec![], 1), "commit {commit}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_accepted_result_is_the_one_that_the_next_restore_expects() {
+    let (mut shop, backup) = shop().await;
+    shop.set("stock", 70);
+    send(&mut shop, &["take 1"]).await;
+    shop.restore(&backup).await;
+    assert_eq!((shop.decide("0", accept()).await, redo(&shop).await), (vec![], vec![]));
+    assert_eq!(restore_same(&mut shop, &backup).await, []);
+
+    shop.restore(&backup).await;
+    shop.set("stock", 70);
+    assert_eq!((shop.redo().await, shop.n("stock")), (waiting([("0", Some(Wait::Differs))]), 70));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_redo_that_the_backup_has_is_not_named_again() {
+    let (mut shop, first) = shop().await;
+    shop.set("stock", 70);
+    send(&mut shop, &["copy"]).await;
+    shop.restore(&first).await;
+    assert_eq!(redo(&shop).await, [(0, Doubt::OtherWrites)]);
+    let second = shop.backup().await;
+    assert_eq!(restore_same(&mut shop, &second).await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_was_confirmed_at_the_edge_is_in_every_later_backup() {
+    let mut shop = Shop::new();
+    shop.send("Book", "1").await;
+    shop.restore(&shop.backup_now()).await;
+    let second = shop.backup().await;
+    assert_eq!(shop.decide("1", done()).await, []);
+    shop.restore(&second).await;
+    assert_eq!((shop.redo().await, shop.n("booked")), (vec![], 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_its_item_has_kept_is_in_every_later_backup() {
+    let (mut shop, first) = shop().await;
+    shop.send("Change", "1").await;
+    // The item stays, as if it were in a table that is not restored.
+    let stock = shop.memory.item("data", ["stock"]).unwrap();
+    shop.restore(&first).await;
+    shop.memory.put_item("data", stock);
+    let second = shop.backup().await;
+    assert_eq!(shop.redo().await, []);
+    shop.restore(&second).await;
+    assert_eq!((shop.redo().await, shop.n("stock")), (vec![], 11));
+}
