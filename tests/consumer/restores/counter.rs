@@ -56,15 +56,20 @@ pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, 
     }
     let (effects, shared, own) = (Effects::new(), data().item("stock"), data().item(step.id()));
     let (name, amount) = (step["name"].as_str().unwrap(), step["amount"].as_i64().unwrap());
-    let seen =
-        if ["add", "set", "debit", "draw", "list", "log", "ship"].contains(&name) { 0 } else { stock(&reads).await? };
+    let seen = if ["add", "set", "debit", "reserve", "draw", "list", "log", "ship"].contains(&name) {
+        0
+    } else {
+        stock(&reads).await?
+    };
     Ok(match name {
         "add" => effects.apply(shared.add("n", amount)),
         "set" => effects.apply(shared.set("n", amount)),
         "debit" => effects.apply(shared.subtract("n", amount).leaving_at_least(0)),
+        "reserve" => effects.apply_or(shared.subtract("n", amount).leaving_at_least(0), OnConditionFailed::Stale),
         "draw" => effects.apply(own.set("n", fastrand::u32(..))),
         "list" => effects.apply(own.add("n", 1)).emit(told(HashSet::<u8>::from_iter(0..30))),
         "take" => effects.apply(shared.subtract("n", amount)).emit(told(seen)),
+        "raffle" => effects.apply(shared.subtract("n", amount)).emit(told(fastrand::u64(..))),
         "scale" => effects.apply(shared.set("n", seen * amount)).emit(told(seen)),
         "raise" => effects.apply(shared.set("n", seen + amount)).emit(told(seen)),
         "count" => effects.apply(shared.set("n", seen + amount)),
@@ -72,6 +77,7 @@ pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, 
         "quote" => effects.apply(own.set("n", seen)).emit(told(seen)),
         "mark" => effects.apply(shared.set("n", amount)).emit(told(amount)),
         "settle" => effects.apply(shared.set("status", "paid")).emit(told(seen)),
+        "collect" => effects.apply(shared.set("n", seen + amount).set("status", "paid")).emit(told(seen)),
         "send" => effects.apply(shared.set("status", "shipped")).emit(told(0)),
         "ship" => effects.apply(data().item("order").set("n", 2)),
         "confirm" => {
@@ -170,6 +176,19 @@ pub(super) async fn shop() -> (Shop, Backup) {
 pub(super) async fn send(shop: &mut Shop, steps: &[&str]) {
     for step in steps {
         assert_eq!(shop.send_body(body(shop.kept.len(), step)).await, "applied");
+    }
+}
+
+/// Commits steps 3 ms apart. Each has an aggregate, and the milliseconds by which its receipt is off.
+pub(super) async fn race(shop: &mut Shop, steps: &[(u8, &str, i64)]) {
+    for (aggregate, step, error) in steps {
+        let id = shop.kept.len();
+        let mut event: Value = body(id, step).parse().unwrap();
+        event["subject"] = json!(aggregate.to_string());
+        shop.kept.push(event.to_string());
+        assert_eq!(shop.deliver(&shop.kept[id], 1).await, "applied");
+        shop.shift_receipt_by_millis(&id.to_string(), *error);
+        wait(Duration::from_millis(3)).await;
     }
 }
 

@@ -14,6 +14,7 @@ mod resent;
 mod same_result;
 mod shop;
 mod skips;
+mod swaps;
 mod unknown_order;
 mod without_rows;
 

@@ -5,24 +5,11 @@ use std::time::Duration;
 
 use oncebox::restore::{Answers, Consumers, Decision, Doubt, Request, Wait};
 use oncebox_testing::SqsBatch;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::counter::{FAILURES, body, redo, restore_same, send, shop};
+use super::counter::{FAILURES, body, race, redo, restore_same, send, shop};
 use super::shop::{Shop, dated, event, wait};
 use super::{lost, waiting};
-
-/// Commits steps 3 ms apart. Each has an aggregate, and the milliseconds by which its receipt is off.
-async fn race(shop: &mut Shop, steps: &[(u8, &str, i64)]) {
-    for (aggregate, step, error) in steps {
-        let id = shop.kept.len();
-        let mut event: Value = body(id, step).parse().unwrap();
-        event["subject"] = json!(aggregate.to_string());
-        shop.kept.push(event.to_string());
-        assert_eq!(shop.deliver(&shop.kept[id], 1).await, "applied");
-        shop.shift_receipt_by_millis(&id.to_string(), *error);
-        wait(Duration::from_millis(3)).await;
-    }
-}
 
 /// Runs the command while the redo of an event fails so often, and returns how many events wait.
 pub(super) async fn redo_with_failures(shop: &Shop, id: &'static str, failures: u32) -> usize {
