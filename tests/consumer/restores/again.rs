@@ -7,18 +7,20 @@ use super::shop::Shop;
 use super::{accept, done, waiting};
 
 #[tokio::test(start_paused = true)]
-async fn a_backup_with_one_of_three_replaced_commits_does_not_get_the_event_again() {
-    for commit in 0..3 {
+async fn a_backup_with_a_replaced_commit_does_not_get_the_event_again() {
+    for (redos, commit) in [3, 6].into_iter().flat_map(|redos| (0..redos).map(move |commit| (redos, commit))) {
         let mut shop = Shop::new();
         let (empty, mut backups) = (shop.backup().await, Vec::new());
         shop.send("Book", "1").await;
-        for _ in 0..3 {
+        for _ in 0..redos {
             backups.push(shop.backup().await);
             shop.restore(&empty).await;
             assert_eq!(shop.redo().await, []);
         }
         shop.restore(&backups[commit]).await;
-        assert_eq!((shop.redo().await, shop.n("booked")), (vec![], 1), "commit {commit}");
+        // The receipt has exact times only for the first commit and the last two.
+        let expected = if (1..redos - 2).contains(&commit) { waiting([("1", Some(Wait::Edge))]) } else { vec![] };
+        assert_eq!((shop.redo().await, shop.n("booked")), (expected, 1), "commit {commit}");
     }
 }
 

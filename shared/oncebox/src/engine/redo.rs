@@ -4,6 +4,8 @@
 //! differences: its commit replaces the row, it emits nothing and changes no timer, and the handler's result must fit the
 //! receipt. Otherwise the event [waits](Wait) until an operator has made a [`Decision`]. `call/redo.rs` has the part of calls.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 
 use super::notes::RedoNotes;
@@ -135,8 +137,13 @@ fn difference(old: &Receipt, new: &Receipt, comparison: &Comparison) -> Option<O
 /// Returns the lost commits that the event's next receipt keeps.
 fn lost_commits(loss: &Loss) -> Vec<LostCommit> {
     let mut commits = Vec::from_iter(loss.receipt.iter().flat_map(|old| old.earlier.clone()).chain([loss.commit]));
-    if commits.len() > MAX_EARLIER {
-        // The first one stays, because it has the event's place in the order.
+    if commits.len() > MAX_EARLIER
+        && let [_, second, third, ..] = commits.as_mut_slice()
+    {
+        // The first one stays, because it has the event's place in the order. The next two become one with an inexact time, so
+        // that a backup between them waits for the operator.
+        let between = whole_seconds(Duration::from_micros(third.at.abs_diff(second.at)));
+        (third.at, third.within) = (second.at, third.within.saturating_add(between));
         commits.remove(1);
     }
     commits
