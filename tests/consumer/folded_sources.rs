@@ -6,7 +6,7 @@ use std::time::Duration;
 use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::decode;
 use oncebox::dynamodb::{Database, Table};
-use oncebox::effect::{Effects, OnConditionFailed, Reads};
+use oncebox::effect::{Effects, Reads};
 use oncebox::event::{Envelope, Message};
 use oncebox::outbox::{Outbox, Transaction};
 use oncebox_testing::{Given, Kit, MemoryStore, Operation, Scenario, SqsMessage, item, text};
@@ -279,13 +279,13 @@ fn a_list_of_another_table_does_not_prevent_folding() {
 fn an_event_does_not_pass_a_refused_one_of_its_message() {
     let book = async |event: Message<Payment>| {
         let change = accounts().item("a").add("paid", &event.account).leaving_at_least(0);
-        Ok::<_, HandlerError>(Effects::new().apply_or(change, OnConditionFailed::Permanent("too little".into())))
+        Ok::<_, HandlerError>(Effects::new().apply(change))
     };
-    given().consumer(|kit| builder(kit).decode(words()).on(book).build()).when(SqsMessage::body("5 -10 7")).then_item(
-        "accounts",
-        ["a"],
-        paid(12),
-    );
+    given()
+        .consumer(|kit| builder(kit).decode(words()).on(book).build())
+        .when(SqsMessage::body("5 -10 7"))
+        .then_retried([0])
+        .then_item("accounts", ["a"], paid(12));
 }
 
 #[test]
