@@ -84,9 +84,9 @@ class Docs(unittest.TestCase):
                 self.assertIn(code, examples, page.name)
 
     def test_each_alarm_has_its_row_in_operations(self):
-        rows = re.findall(r"^\| `(\w+)`", (ROOT / "docs" / "operations.md").read_text(), re.MULTILINE)
+        rows = re.findall(r"^\| `([\w-]+)`", (ROOT / "docs" / "operations.md").read_text(), re.MULTILINE)
         templates = [*(ROOT / "infra").glob("*.yaml"), *(ROOT / "templates").rglob("*.yaml")]
-        alarms = re.findall(r"Namespace: .*?MetricName: (\w+)", "".join(each.read_text() for each in templates))
+        alarms = re.findall(r"Namespace: .*?MetricName: ([\w-]+)", "".join(each.read_text() for each in templates))
         self.assertIn("Quarantined", alarms)
         self.assertLessEqual(set(alarms), set(rows))
 
