@@ -10,7 +10,7 @@ use oncebox_testing::{Fault, MemoryPublisher, Operation, item, number, text};
 use oncebox_tests::Capture;
 use tokio::time::sleep;
 
-use crate::fixture::{FIFO, Fixture, ROUTES};
+use crate::fixture::{FIFO, Fixture, ROUTES, STANDARD};
 
 const OLD: Duration = Duration::from_secs(600);
 
@@ -333,6 +333,34 @@ async fn a_sweep_that_cannot_continue_is_followed_by_one_from_the_beginning() {
     assert_eq!(sweeper.sweep(fixture.deadline(20)).await.unwrap().read, 400);
 }
 
+#[tokio::test(start_paused = true)]
+async fn rows_that_use_up_the_time_and_only_fail_do_not_keep_every_sweep_from_the_rest() {
+    let fixture = Fixture::new();
+    // The first page has 200 rows.
+    fixture.write("Hanging", (0..200).map(|n| format!("a{n:03}-1")));
+    fixture.write("Standard", ["z-1"]);
+    sleep(OLD).await;
+    let sweeper = fixture.sweeper();
+    for _ in 0..2 {
+        stop_after(&fixture, 1);
+        sweeper.sweep(fixture.deadline(2)).await.unwrap();
+    }
+    assert_eq!(fixture.accepted_by(STANDARD), ["z-1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sweep_that_starts_at_the_beginning_again_reports_no_backlog_that_it_has_published() {
+    let fixture = Fixture::new();
+    fixture.publisher.delay(Duration::from_millis(100));
+    fixture.write("Fifo", (0..30).map(|n| format!("a-{n:02}")));
+    sleep(OLD).await;
+    let sweeper = fixture.sweeper();
+    let swept = sweeper.sweep(fixture.deadline(2)).await.unwrap();
+    assert_eq!((swept.is_complete, swept.backlog_age), (false, Some(OLD)));
+    let swept = sweeper.sweep(fixture.deadline(20)).await.unwrap();
+    assert_eq!((swept.is_complete, swept.backlog_age, fixture.rows().len()), (true, None, 0));
+}
+
 /// The alarm takes a missing age for a dead sweeper.
 #[tokio::test(start_paused = true)]
 async fn every_sweep_that_can_read_the_table_states_the_age_of_the_backlog() {
@@ -347,6 +375,20 @@ async fn every_sweep_that_can_read_the_table_states_the_age_of_the_backlog() {
     fixture.sweep().await;
     let ages: Vec<_> = logs.with_message("sweep done").iter().map(|line| line["BacklogAge"][0].as_f64()).collect();
     assert_eq!(ages, [Some(0.0), Some(600_000.0), None]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn published_rows_do_not_count_for_the_age_of_the_backlog() {
+    let (logs, _guard) = Capture::start("info");
+    let fixture = Fixture::new();
+    fixture.write("Standard", (0..201).map(|n| format!("a{n:03}-1")));
+    sleep(OLD).await;
+    assert_eq!(fixture.sweeper().keep_published(7).sweep(fixture.deadline(20)).await.unwrap().published, 201);
+    // This sweeper reads the kept rows too.
+    stop_after(&fixture, 1);
+    assert!(!fixture.sweep().await.is_complete);
+    let ages: Vec<_> = logs.with_message("sweep done").iter().map(|line| line["BacklogAge"][0].as_f64()).collect();
+    assert_eq!(ages, [Some(0.0), Some(0.0)]);
 }
 
 #[tokio::test(start_paused = true)]
