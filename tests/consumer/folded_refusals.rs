@@ -46,6 +46,8 @@ enum Step {
     AddToTextAndSet,
     /// The same, but its first attempt fails because of a floor.
     AddToTextAndNone,
+    /// Is invalid if the text is long, and does not fold. A false condition would make the event stale.
+    AddAndGrow,
     ReplaceTextWithNumber,
     RemindInHours(u64),
 }
@@ -61,6 +63,11 @@ fn accounts() -> Table {
 
 fn take(id: &str, count: u32) -> Write {
     accounts().item(id).subtract("paid", count).leaving_at_least(0)
+}
+
+/// An item has no room for two of these.
+fn long_text() -> String {
+    "x".repeat(210_000)
 }
 
 async fn read(reads: &Reads, id: &str) -> Result<u32, HandlerError> {
@@ -89,6 +96,9 @@ async fn follow(steps: Message<Vec<Step>>, reads: Reads) -> Result<Effects, Hand
             AddToText => effects.apply(add_to_text()),
             AddToTextAndSet => effects.apply(add_to_text().set("seen", true)),
             AddToTextAndNone => effects.apply(add_to_text().set("seen", true).add("none", 1).leaving_at_least(0)),
+            AddAndGrow => {
+                effects.apply_or(accounts().item("c").add("paid", 1).set("more", long_text()).if_exists(), Stale)
+            }
             ReplaceTextWithNumber => effects.apply(accounts().folding().put(json!({"id": "c", "text": 0}))),
             RemindInHours(hours) => {
                 effects.schedule("idle", Duration::from_hours(hours), Payment { account: "a".to_owned(), handler: Pay })
@@ -209,6 +219,23 @@ fn a_floor_that_has_held_only_after_a_duplicate_outranks_a_refusal() {
     with_items(with_stock(0).when(credit()), 0, 0)
         .when_batch([credit(), does(&[Take(1), Charge])])
         .then_verdicts(["duplicate", "permanent"]);
+}
+
+/// The first transaction returns a balance that is enough for one event. Its next group does not write the balance.
+#[test]
+fn a_floor_that_has_held_only_on_a_returned_item_outranks_a_refusal() {
+    with_items(with_stock(0), 1, 1)
+        .with_fault(Fault::Pass)
+        .before_commit(sets("b", 0))
+        .when_batch([does(&[Take(1)]), does(&[Take(1), Charge]), does(&[Take(1), Charge])])
+        .then_verdicts(["applied", "permanent", "permanent"]);
+}
+
+#[test]
+fn an_item_that_would_grow_too_large_in_a_group_does_not_make_its_event_stale() {
+    let scenario = with_stock(0);
+    scenario.kit().memory().put_value("accounts", json!({"id": "c", "text": long_text()}));
+    scenario.when_batch([does(&[Credit]), does(&[Credit, AddAndGrow])]).then_verdicts(["applied", "transient"]);
 }
 
 #[test]
