@@ -57,11 +57,10 @@ fn payments_with_events() -> Scenario<Consumer> {
 /// Another event can repair the item.
 #[test]
 fn a_change_waits_until_it_fits_the_item() {
-    for payments in [payments, payments_with_events] {
-        let scenario = payments();
+    for (scenario, problem) in [(payments(), "does not fit the present item"), (payments_with_events(), "")] {
         let account = |paid| item([("id", text("a")), ("paid", paid)]);
         scenario.kit().memory().put_item("accounts", account(text("none")));
-        let scenario = scenario.when(payment("a", Pay)).then_transient("");
+        let scenario = scenario.when(payment("a", Pay)).then_transient(problem);
         scenario.kit().memory().put_item("accounts", account(number(0)));
         scenario.retried().then_applied();
     }

@@ -1,17 +1,21 @@
 //! The response is always in time, and no record starts that cannot finish.
 
 use std::future::pending;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use jiff::Timestamp;
-use oncebox::consumer::Consumer;
+use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::dynamodb::Database;
+use oncebox::effect::Effects;
+use oncebox::event::Message;
+use oncebox::http::{HttpCall, Provider, Request};
 use oncebox::time::{Clock, Deadline};
 use oncebox_testing::{CountedIds, Fault, MemoryStore, Operation, ScriptedStore, SqsBatch, SqsMessage};
+use oncebox_tests::FakeProvider;
 
 use crate::fixture::Does::{Pay, PaySlowly};
-use crate::fixture::{RETRY_WINDOW, builder, elapsed, event_json, given, handle, paid, payment, payments};
+use crate::fixture::{Payment, RETRY_WINDOW, builder, elapsed, event_json, given, handle, paid, payment, payments};
 
 /// Because 200 ms are reserved for the response, one payment of 100 ms fits, but not a second one.
 const TIMEOUT: Duration = Duration::from_millis(350);
@@ -40,6 +44,22 @@ fn a_slow_event_type_does_not_stop_a_fast_one() {
             SqsMessage::body("not JSON"),
         ])
         .then_verdicts(["applied", "unhandled", "not_started", "malformed"]);
+}
+
+#[test]
+fn a_call_that_was_not_started_is_not_quarantined() {
+    async fn charge(_: Message<Payment>) -> Result<HttpCall, HandlerError> {
+        tokio::time::sleep(Duration::from_secs(9)).await;
+        Ok(HttpCall::idempotent(Request::post("/capture"), RETRY_WINDOW).then(async |_, _| Ok(Effects::new())))
+    }
+    let provider = || Provider::new("pending-calls", "https://pay.test", Arc::new(FakeProvider::default())).unwrap();
+    let scenario = given()
+        .consumer(|kit| builder(kit).http(provider()).on(charge).build())
+        .timeout(Duration::from_secs(10))
+        .when(payment("a", Pay).receive_count(300).retried_for(RETRY_WINDOW))
+        .then_verdicts(["not_started"])
+        .then_retried([0]);
+    assert!(scenario.kit().memory().items("quarantine").is_empty());
 }
 
 #[test]

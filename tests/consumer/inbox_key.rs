@@ -7,11 +7,11 @@ use aws_sdk_dynamodb::Client;
 use aws_sdk_dynamodb::error::SdkError;
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem};
 use jiff::Timestamp;
-use oncebox::dynamodb::{Database, DynamoStore, Store, WriteError};
+use oncebox::dynamodb::{CancelCode, CancelReason, Database, DynamoStore, Store, WriteError};
 use oncebox::event::Envelope;
 use oncebox::inbox::{InboxKey, TransactionFailure};
 use oncebox::operations::{AppliedEvent, event_key};
-use oncebox_testing::{SqsBatch, text};
+use oncebox_testing::{SqsBatch, item, text};
 use oncebox_tests::dynamo_client;
 
 use crate::failing_dynamodb::failing_dynamodb;
@@ -37,6 +37,15 @@ async fn an_error_of_the_sdk_says_whether_to_try_again() {
     }
     let timeout = WriteError::from(SdkError::timeout_error("slow"));
     assert_eq!(key.explain(&timeout, 0), TransactionFailure::OutcomeUnknown);
+}
+
+#[test]
+fn a_row_of_the_first_format_with_another_body_is_no_duplicate() {
+    let event = Envelope::parse(&event_json("1", "a", Pay)).unwrap();
+    let key = InboxKey::new("inbox", "own", &event, Timestamp::UNIX_EPOCH, Duration::ZERO);
+    let row = item([("body_hash", text("0".repeat(64)))]);
+    let error = WriteError::Cancelled(vec![CancelReason { code: CancelCode::ConditionalCheckFailed, item: Some(row) }]);
+    assert_eq!(key.explain(&error, 0), TransactionFailure::IdReused);
 }
 
 /// A request that never left the machine has a known outcome.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use oncebox::config::Reader;
 use oncebox::consumer::{Builder, Config, Consumer, HandlerError, Verdict};
-use oncebox::dynamodb::Database;
+use oncebox::dynamodb::{Database, DynamoStore};
 use oncebox::effect::{Insert, Upsert};
 use oncebox::event::Message;
 use oncebox::inbox::Retention;
@@ -13,6 +13,7 @@ use oncebox::time::Deadline;
 use oncebox_testing::{Fault, MemoryStore, Operation, ScriptedStore, SqsBatch, database, item, number, text};
 use serde_json::json;
 
+use crate::failing_dynamodb::{dynamodb_that, failure, response};
 use crate::fixture::{Payment, handle};
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -156,4 +157,17 @@ async fn an_old_copy_is_retried_while_its_item_cannot_be_read() {
     store.on(Operation::Get, Fault::Throttled);
     assert_eq!(tables.deliver(&consumer, &body).await.name(), "transient");
     assert_eq!(tables.verdict(&consumer, &body).await, "duplicate");
+}
+
+/// No retry can end that failure, and only this verdict warns the operator that the event may have been applied.
+#[tokio::test(start_paused = true)]
+async fn an_old_copy_is_too_old_if_the_role_cannot_read_its_item() {
+    let client = dynamodb_that(|request| match request["TableName"].as_str() {
+        Some("ledger") => failure(400, "AccessDeniedException", "not authorized"),
+        _ => response(200, "{}"),
+    });
+    let tables = Tables(MemoryStore::new(), database(DynamoStore::new(client)));
+    let insert = async |_: Message<Payment>| anyhow::Ok(Insert::once("ledger", ["id"], item([("id", text("a"))])));
+    let consumer = tables.builder(90).try_on(insert).build().unwrap();
+    assert_eq!(tables.deliver(&consumer, &event("1", tables.1.now() - 100 * DAY)).await.name(), "too_old");
 }

@@ -39,6 +39,16 @@ async fn an_accepted_result_is_the_one_that_the_next_restore_expects() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_result_that_nobody_has_accepted_is_named_after_the_next_restore_too() {
+    let (mut shop, backup) = shop().await;
+    shop.set("stock", 70);
+    send(&mut shop, &["copy"]).await;
+    shop.restore(&backup).await;
+    assert_eq!(redo(&shop).await, [(0, Doubt::OtherWrites)]);
+    assert_eq!(restore_same(&mut shop, &backup).await, [(0, Doubt::OtherWrites)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_redo_that_the_backup_has_is_not_named_again() {
     let (mut shop, first) = shop().await;
     shop.set("stock", 70);
