@@ -13,6 +13,7 @@ mod order;
 mod outages;
 mod producer;
 mod publishing;
+mod quarantine_moves;
 mod redrive;
 mod replay;
 mod sdk_system;

@@ -3,17 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
+use futures::future::{BoxFuture, join_all};
 use oncebox::config::Reader;
-use oncebox::dynamodb::Item;
+use oncebox::dynamodb::{Item, Page, Query, Store, StoreError, WriteError};
 use oncebox::outbox::Transaction;
 use oncebox::relay::Config;
 use oncebox::time::Deadline;
-use oncebox_testing::{Fault, MemoryPublisher, Operation, item, number, text};
+use oncebox_testing::{Fault, MemoryPublisher, MemoryStore, Operation, database, item, number, text};
 use oncebox_tests::Capture;
 use tokio::time::{Instant, sleep};
 
-use super::{DAY, HoldEnded, MINUTE, SECOND, World, ended, unpaid};
+use super::{DAY, HoldEnded, MINUTE, SECOND, World, ended, firing_on, unpaid};
 
 fn millis(row: &Item, name: &str) -> i64 {
     row[name].as_n().unwrap().parse().unwrap()
@@ -77,6 +78,7 @@ async fn a_change_after_either_read_wins_over_the_firing() {
             world.store.before(operation, move || async move { other.commit(change()).await });
             let swept = world.run().await;
             assert_eq!((swept.published, swept.failed, world.fired().len(), world.waiting()), (0, 0, 0, waiting));
+            assert_eq!(swept.backlog_age, None, "no timer is late");
         }
     }
 }
@@ -208,4 +210,105 @@ async fn the_timers_of_a_throttled_aggregate_do_not_hold_up_the_others() {
     assert_eq!((swept.failed, world.fired()), (2000, vec!["other".to_owned()]));
     assert_eq!(millis(&world.memory.items("outbox")[0], "created_at") - start, 15_000);
     assert_eq!(world.run().await.published, 2000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_row_that_has_lost_its_due_time_does_not_fire() {
+    let world = one_due().await;
+    let (memory, mut row) = (world.memory.clone(), world.memory.items("timers").remove(0));
+    row.remove("due_at");
+    world.store.before(Operation::Get, move || async move { memory.put_item("timers", row) });
+    world.run().await;
+    assert_eq!((world.fired().len(), world.waiting(), world.store.unused()), (0, 1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_that_leaves_due_timers_says_so_and_how_late_they_are() {
+    let world = one_due().await;
+    sleep(10 * MINUTE).await;
+    // The pages arrive before the deadline, but too late to start a timer.
+    for _ in 0..17 {
+        world.store.before(Operation::Query, || sleep(90 * SECOND)).on(Operation::Query, Fault::Pass);
+    }
+    let swept = world.run().await;
+    assert_eq!((swept.is_complete, swept.backlog_age, world.waiting()), (false, Some(10 * MINUTE + 90 * SECOND), 1));
+    assert_eq!((world.run().await.is_complete, world.waiting()), (true, 0));
+}
+
+/// Rejects each transaction as a whole, because a table has other keys. `MemoryStore` would cancel it.
+#[derive(Debug)]
+struct OtherKeys(MemoryStore);
+
+impl Store for OtherKeys {
+    fn transact<'a>(&'a self, _: Vec<TransactWriteItem>, _: &'a str) -> BoxFuture<'a, Result<(), WriteError>> {
+        let source = "One or more parameter values were invalid: Missing the key id in the item".into();
+        Box::pin(async { Err(WriteError::Rejected { code: "ValidationException".to_owned(), source }) })
+    }
+
+    fn put(&self, put: Put) -> BoxFuture<'_, Result<(), WriteError>> {
+        self.0.put(put)
+    }
+
+    fn update(&self, update: Update) -> BoxFuture<'_, Result<(), WriteError>> {
+        self.0.update(update)
+    }
+
+    fn get<'a>(&'a self, table: &'a str, key: Item) -> BoxFuture<'a, Result<Option<Item>, StoreError>> {
+        self.0.get(table, key)
+    }
+
+    fn scan<'a>(
+        &'a self,
+        table: &'a str,
+        index: Option<&'a str>,
+        start: Option<Item>,
+    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+        self.0.scan(table, index, start)
+    }
+
+    fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
+        self.0.query(query, start)
+    }
+
+    fn query_due<'a>(
+        &'a self,
+        table: &'a str,
+        shard: u8,
+        until: i64,
+        start: Option<Item>,
+    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+        self.0.query_due(table, shard, until, start)
+    }
+
+    fn delete_batch<'a>(&'a self, table: &'a str, keys: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
+        self.0.delete_batch(table, keys)
+    }
+}
+
+/// An operator is told to correct or cancel a damaged timer.
+#[tokio::test(start_paused = true)]
+async fn an_outbox_with_other_keys_does_not_make_a_timer_damaged() {
+    let world = one_due().await;
+    let rows = world.memory.items("timers");
+    let swept = firing_on(database(OtherKeys(world.memory.clone()))).sweep(world.deadline()).await.unwrap();
+    assert_eq!((swept.failed, swept.unreadable, world.memory.items("timers")), (1, 0, rows));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_row_that_cannot_step_aside_is_reported_unless_it_was_replaced() {
+    for is_replaced in [false, true] {
+        let world = one_due().await;
+        let mut row = world.memory.items("timers").remove(0);
+        row.remove("body");
+        world.memory.put_item("timers", row);
+        if is_replaced {
+            let other = world.clone();
+            let replace = move || async move { other.commit(unpaid(DAY, ended("h-1", "moved"))).await };
+            world.store.before(Operation::Update, replace);
+        } else {
+            world.store.on(Operation::Update, Fault::Rejected);
+        }
+        let swept = world.run().await;
+        assert_eq!((swept.unreadable, world.waiting(), world.store.unused()), (usize::from(!is_replaced), 1, 0));
+    }
 }
