@@ -8,7 +8,7 @@ use axum::routing::post;
 use oncebox::dynamodb::CancelCode;
 use oncebox::prelude::*;
 use oncebox_testing::{Fault, HttpRequest, Operation};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::shop::{Api, Order, assert_replay, last, order, place, then_problem, with_routes};
 
@@ -98,6 +98,43 @@ fn a_route_that_reads_with_the_extractor_loses_no_update() {
             .when_requested(order("k"))
             .then_status(200)
             .then_has("orders", "o-1", json!({ "quantity": 6 }));
+    }
+}
+
+/// The guard of a wide item has only the attributes that the put changes. After another increment, there are none.
+#[test]
+fn a_change_between_two_reads_of_a_wide_item_loses_no_update() {
+    fn wide(quantity: u64) -> Value {
+        let mut order: Value = (0..200).map(|n| (format!("a{n}"), n)).collect();
+        (order["id"], order["quantity"]) = ("o-1".into(), quantity.into());
+        order
+    }
+    async fn read(reads: &Reads, orders: &Table) -> u64 {
+        reads.get_item::<Value>(orders, "o-1").await.unwrap().unwrap()["quantity"].as_u64().unwrap()
+    }
+    let before = async |commit: Commit, reads: Reads, State(orders): State<Table>| {
+        let first = read(&reads, &orders).await;
+        let put = async |own| {
+            read(&own, &orders).await;
+            Ok((Transaction::new().apply(orders.put(wide(first + 1))), ()))
+        };
+        commit.run(put).await
+    };
+    let inside = async |commit: Commit, reads: Reads, State(orders): State<Table>| {
+        let put = async |own| {
+            let first = read(&reads, &orders).await;
+            read(&own, &orders).await;
+            Ok((Transaction::new().apply(orders.put(wide(first + 1))), ()))
+        };
+        commit.run(put).await
+    };
+    for (route, status, quantity) in [(post(before), 503, 2), (post(inside), 200, 3)] {
+        let api = with_routes(Router::new().route("/orders", route));
+        let memory = api.kit().memory().clone();
+        memory.put_value("orders", wide(1));
+        let change = move || async move { memory.put_value("orders", wide(2)) };
+        api.kit().store().on(Operation::Get, Fault::Pass).before(Operation::Get, change);
+        api.when_requested(order("k")).then_status(status).then_has("orders", "o-1", json!({ "quantity": quantity }));
     }
 }
 

@@ -9,10 +9,10 @@ use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use oncebox::config::Reader;
-use oncebox::dynamodb::CancelCode;
+use oncebox::dynamodb::{CancelCode, CancelReason};
 use oncebox::operations::{EnvParts, Wired};
 use oncebox::prelude::*;
-use oncebox_testing::{Fault, HttpRequest, MemoryStore, ScriptedTransport, aws_config, database};
+use oncebox_testing::{Fault, HttpRequest, MemoryStore, ScriptedTransport, aws_config, database, item, text};
 use oncebox_tests::WriteOnly;
 use serde_json::{Value, json};
 
@@ -244,6 +244,30 @@ fn a_mistake_of_the_deployment_or_the_code_is_a_server_error() {
     };
     then_problem(with_routes(Router::new().fallback(twice)).when_requested(order("k")), 500, "failed")
         .then_nothing_emitted();
+}
+
+#[test]
+fn a_client_is_told_to_give_up_only_if_no_repair_can_help() {
+    for (message, status, kind) in [
+        ("One or more parameter values were invalid: Missing the key id in the item", 500, "failed"),
+        ("The provided key element does not match the schema", 500, "failed"),
+        ("Item size to update has exceeded the maximum allowed size", 422, "not-storable"),
+    ] {
+        let mut reasons = vec![CancelReason::new(CancelCode::None); 3];
+        reasons[0] =
+            CancelReason { code: CancelCode::ValidationError, item: Some(item([("oncebox:message", text(message))])) };
+        let api = given().producer_function(shop).with_fault(Fault::Cancelled(reasons));
+        then_problem(api.when_requested(order("k")), status, kind);
+    }
+}
+
+#[test]
+fn a_committed_request_whose_row_is_unreadable_is_not_called_unstorable() {
+    let api = given().producer_function(shop).when_requested(order("k")).then_status(202);
+    let mut row = api.kit().memory().items("inbox").remove(0);
+    row.remove("response");
+    api.kit().memory().put_item("inbox", row);
+    then_problem(api.when_requested(order("k")), 500, "failed").then_nothing_written();
 }
 
 #[test]
