@@ -128,6 +128,12 @@ fn with_items(scenario: Scenario<Consumer>, stock: u32, balance: u32) -> Scenari
     scenario
 }
 
+fn with_long_text() -> Scenario<Consumer> {
+    let scenario = with_stock(5);
+    scenario.kit().memory().put_value("accounts", json!({"id": "c", "text": long_text()}));
+    scenario
+}
+
 /// Lets all attempts of the next transaction fail.
 fn failing(scenario: Scenario<Consumer>, fault: Fault) -> Scenario<Consumer> {
     std::iter::repeat_n(fault, 4).fold(scenario, Scenario::with_fault)
@@ -233,9 +239,18 @@ fn a_floor_that_has_held_only_on_a_returned_item_outranks_a_refusal() {
 
 #[test]
 fn an_item_that_would_grow_too_large_in_a_group_does_not_make_its_event_stale() {
-    let scenario = with_stock(0);
-    scenario.kit().memory().put_value("accounts", json!({"id": "c", "text": long_text()}));
-    scenario.when_batch([does(&[Credit]), does(&[Credit, AddAndGrow])]).then_verdicts(["applied", "transient"]);
+    for shared in [Credit, Take(1)] {
+        with_long_text()
+            .when_batch([does(&[shared]), does(&[shared, AddAndGrow])])
+            .then_verdicts(["applied", "transient"]);
+    }
+}
+
+#[test]
+fn an_item_that_would_grow_too_large_beside_an_addition_to_none_does_not_make_its_event_stale() {
+    let scenario = with_long_text();
+    scenario.kit().memory().put_value("accounts", json!({"id": "b", "paid": null}));
+    scenario.when(does(&[Credit, AddAndGrow])).then_verdicts(["transient"]);
 }
 
 #[test]

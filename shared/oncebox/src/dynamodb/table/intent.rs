@@ -172,15 +172,18 @@ impl Intent {
             return Review::Final;
         }
         let has_news = typed.note_nulls(reason.item.as_ref()) | typed.note_decimals(reason.item.as_ref());
-        match typed.end_probe() {
-            _ if has_news => self.rebuild(action),
-            Some(Some(invalid)) if reason.item.is_some() => {
-                *reason = invalid;
-                Review::Final
+        // A probe ends only with its action. After a final reason, another action or member can still cause a repeat.
+        match &typed.probe {
+            _ if has_news => {}
+            Probe::Next(Some(invalid)) if reason.item.is_some() => {
+                *reason = invalid.clone();
+                return Review::Final;
             }
-            Some(_) if reason.item.is_some() => self.rebuild(action),
-            _ => Review::Final,
+            Probe::Next(None) if reason.item.is_some() => {}
+            _ => return Review::Final,
         }
+        typed.end_probe();
+        self.rebuild(action)
     }
 
     /// Lets a false condition return the item, if that can show a mistake.
@@ -295,12 +298,10 @@ impl Typed {
         std::mem::replace(&mut self.nulls, nulls) != self.nulls
     }
 
-    /// Returns `Some` if the action was a probe.
-    fn end_probe(&mut self) -> Option<Option<CancelReason>> {
-        let Probe::Next(cause) = &mut self.probe else { return None };
-        let cause = cause.take();
-        self.probe = Probe::Sent;
-        Some(cause)
+    fn end_probe(&mut self) {
+        if matches!(self.probe, Probe::Next(_)) {
+            self.probe = Probe::Sent;
+        }
     }
 }
 
