@@ -363,7 +363,7 @@ async fn a_sweep_that_starts_at_the_beginning_again_reports_no_backlog_that_it_h
 
 /// The alarm takes a missing age for a dead sweeper.
 #[tokio::test(start_paused = true)]
-async fn every_sweep_that_can_read_the_table_states_the_age_of_the_backlog() {
+async fn every_sweep_that_makes_progress_states_the_age_of_the_backlog() {
     let (logs, _guard) = Capture::start("info");
     let fixture = Fixture::new();
     fixture.sweep().await;
@@ -375,6 +375,25 @@ async fn every_sweep_that_can_read_the_table_states_the_age_of_the_backlog() {
     fixture.sweep().await;
     let ages: Vec<_> = logs.with_message("sweep done").iter().map(|line| line["BacklogAge"][0].as_f64()).collect();
     assert_eq!(ages, [Some(0.0), Some(600_000.0), None]);
+}
+
+/// Such a sweep publishes nothing, and the next one starts at the same place.
+#[tokio::test(start_paused = true)]
+async fn a_sweep_that_ends_within_its_first_aggregate_does_not_report_an_empty_backlog() {
+    for (keep_days, fault) in [(0, None), (7, None), (0, Some(Fault::Rejected))] {
+        let (logs, _guard) = Capture::start("info");
+        let fixture = if keep_days == 0 { Fixture::new() } else { Fixture::keeping_rows() };
+        fixture.write("Standard", (0..400).map(|n| format!("a-{n:03}")));
+        sleep(OLD).await;
+        match fault {
+            Some(fault) => _ = fixture.store.on(Operation::Scan, Fault::Pass).on(Operation::Scan, fault),
+            None => stop_after(&fixture, 1),
+        }
+        let _ = fixture.sweeper().keep_published(keep_days).sweep(fixture.deadline(20)).await;
+        let line = &logs.with_message("sweep done")[0];
+        assert!(line["Read"] == 200 && line["BacklogAge"].is_null(), "{line}");
+        assert_eq!(fixture.rows().len(), 400);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -330,11 +330,11 @@ impl Sweep<'_> {
         metrics.count("Unreadable", swept.unreadable);
         metrics.count("Incomplete", usize::from(!swept.is_complete));
         metrics.count("PublishRequests", self.health.requests());
-        // Every sweep that can read the table states an age, because the alarm takes a missing one for a dead sweeper. Rows
-        // after the last one that was read can be as old as those before it.
+        // Every sweep that gets past its first aggregate states an age, because the alarm takes a missing one for a dead
+        // sweeper. Rows after the last one that was read can be as old as those before it.
         let others = match self.oldest_read {
             Some(oldest) if !swept.is_complete => Some(oldest),
-            _ => (swept.is_complete || swept.read > 0).then_some(Duration::ZERO),
+            _ => (swept.is_complete || self.started > 0).then_some(Duration::ZERO),
         };
         let age = swept.backlog_age.max(others);
         metrics.durations("BacklogAge", age.and_then(|age| u64::try_from(age.as_micros()).ok()));
