@@ -32,12 +32,19 @@ def deploy_publishers(shop, binaries):
         shop.aws["lambda"].update_function_code(FunctionName=shop.names.functions[name], ZipFile=binaries.zip(name).read_bytes())
 
 
-def write_row(shop, order, account=USUAL, **attributes):
+def write_row(shop, order, account=USUAL, has_pending=True, **attributes):
     put = event_row(shop.names.tables["outbox"], "OrderPlaced", "Order", **attributes)
     row, data = put["Item"], {"order_id": order, "account_id": account, "amount_cents": 100}
-    row["pk"] = row["pending"] = {"S": f"Order#{order}"}
+    row["pk"] = {"S": f"Order#{order}"}
+    if has_pending:
+        row["pending"] = row["pk"]
     row["body"] = {"S": json.dumps(json.loads(row["body"]["S"]) | {"subject": order, "data": data})}
     shop.aws["dynamodb"].put_item(**put)
+    return {name: row[name] for name in ("pk", "sk")}
+
+
+def sweep(shop):
+    invoke(shop.aws, shop.names.functions["outbox-sweeper"], {})
 
 
 def overlooked_rows(shop):
@@ -109,23 +116,36 @@ class DroppedEvents(unittest.TestCase):
                 self.upgrade_with_unset_fields(shop)
 
     def upgrade_with_unset_fields(self, shop):
-        def sweep():
-            invoke(shop.aws, shop.names.functions["outbox-sweeper"], {})
-
         deploy_publishers(shop, self.old)
         for order, attributes in (UNSET | {"plain": {}}).items():
             write_row(shop, order, **attributes)
         wait_until(shop.effects, "the plain row is applied")
-        sweep()
+        sweep(shop)
         self.assertCountEqual(overlooked_rows(shop), UNSET)
         self.assertEqual(shop.ask("status")[1]["outboxes"][0]["unpublished"], len(UNSET))
         for order in UNSET:
             self.assertEqual(shop.ask("erase", f"Order#{order}", "--yes")[1]["erased"], [])
 
         deploy_publishers(shop, shop.binaries)
-        sweep()
+        sweep(shop)
         write_row(shop, "streamed", **UNSET["null"])
         write_row(shop, "too-large", "x" * 300_000, **UNSET["null"])
         wait_until(lambda: not overlooked_rows(shop), "the rows are published")
         shop.expect_in_quarantine(1)
         self.assertCountEqual(shop.effects(), [*UNSET, "plain", "streamed"])
+
+    def test_the_advice_of_trace_publishes_a_row_without_pending_once(self):
+        shop = Shop(self.emulator, "without-pending", False)
+        deploy_publishers(shop, self.old)
+        key = write_row(shop, "hidden", has_pending=False, **UNSET["null"])
+        write_row(shop, "plain")
+        wait_until(shop.effects, "the plain row is applied")
+        deploy_publishers(shop, shop.binaries)
+        sweep(shop)
+        self.assertEqual(overlooked_rows(shop), ["hidden"])
+        self.assertIn("copy pk to that attribute", shop.ask("trace", "Order#hidden")[1]["next"][0])
+
+        shop.aws["dynamodb"].update_item(TableName=shop.names.tables["outbox"], Key=key, UpdateExpression="SET pending = pk")
+        sweep(shop)
+        shop.settle()
+        self.assertEqual((shop.effects(), shop.oncebox("trace", "Order#hidden").returncode), (["plain", "hidden"], 0))

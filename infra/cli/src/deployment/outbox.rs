@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use aws_sdk_dynamodb::types::AttributeValue;
 use oncebox::dynamodb::{Item, StoreError};
 use oncebox::event::Envelope;
 use oncebox::operations::StoredEvent;
@@ -32,9 +33,16 @@ const MAX_EFFECTS: usize = 50_000;
 pub(crate) struct Row {
     pub(crate) table: String,
     pub(crate) event: StoredEvent,
+    /// Whether the row is in the index `pending`. If an outbox keeps rows, its sweeper reads only that index.
+    pub(crate) has_pending: bool,
 }
 
 impl Row {
+    fn read(table: &str, item: &Item) -> Option<Self> {
+        let has_pending = item.get("pending").is_some_and(AttributeValue::is_s);
+        Some(Self { table: table.to_owned(), event: StoredEvent::read(item)?, has_pending })
+    }
+
     /// Returns whether `text` is the id or the key of the event, or the sort key that the relay logs.
     pub(crate) fn is(&self, text: &str) -> bool {
         self.event.event_id == text || self.event.key.as_deref() == Some(text) || id_of(&self.event) == text
@@ -181,7 +189,7 @@ impl<'a> Search<'a> {
     async fn scan(&mut self, table: &'a str, index: Option<&'a str>, max_rows: usize) -> Result<bool, StoreError> {
         let mut reader = Reader::scan(self.aws, table).index(index).max_rows(max_rows).showing("events in the outbox");
         while let Some(rows) = reader.next().await? {
-            rows.iter().filter_map(StoredEvent::read).for_each(|event| self.inspect(table, event));
+            rows.iter().filter_map(|item| Row::read(table, item)).for_each(|row| self.inspect(table, row));
             if self.has_event() {
                 return Ok(true);
             }
@@ -189,8 +197,7 @@ impl<'a> Search<'a> {
         Ok(reader.is_complete())
     }
 
-    fn inspect(&mut self, table: &'a str, event: StoredEvent) {
-        let row = Row { table: table.to_owned(), event };
+    fn inspect(&mut self, table: &'a str, row: Row) {
         let (kind, _) = row.event.aggregate.split_once('#').unwrap_or_default();
         if self.types.len() < MAX_TYPES {
             self.types.insert(kind.to_owned());
@@ -228,7 +235,7 @@ impl<'a> Search<'a> {
     ) -> Result<(), StoreError> {
         let mut reader = Reader::query(self.aws, table, "pk", aggregate);
         while let Some(items) = reader.next().await? {
-            let rows = items.iter().filter_map(StoredEvent::read).map(|event| Row { table: table.to_owned(), event });
+            let rows = items.iter().filter_map(|item| Row::read(table, item));
             rows.filter(&is_selected).for_each(|row| self.add(row));
         }
         Ok(())
@@ -254,10 +261,10 @@ impl<'a> Search<'a> {
         }
 
         let is_unselected = |table: &str| self.connections.outbox(table).is_some_and(|outbox| !outbox.is_selected);
-        self.rows.sort_by_key(|Row { table, event }| {
+        self.rows.sort_by_key(|Row { table, event, .. }| {
             (is_unselected(table), event.published_at.is_some(), Reverse(event.created_at))
         });
-        let Some(Row { table, event }) = self.rows.pop() else { return };
+        let Some(Row { table, event, .. }) = self.rows.pop() else { return };
         let gap =
             format!("only the newest {MAX_ROWS} events in the outbox are shown, and {} has more", event.aggregate);
         let reconcile = Suggest::Reconcile.within(&self.system.scope).option("aggregate", &event.aggregate);

@@ -61,6 +61,29 @@ async fn an_unpublished_event_without_a_log_line_of_its_own_leads_to_its_cause()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_a_row_that_the_sweeper_finds_is_said_to_be_retried() {
+    for (days, has_pending, is_found) in [("7", true, true), ("7", false, false), ("0", false, true)] {
+        let aws = FakeAws::start(1, move |call, answer| {
+            let setting = |days: &str| format!(r#""OUTBOX_KEEP_DAYS":"{days}""#);
+            answer.output = answer.output.to_string().replace(&setting("7"), &setting(days)).parse().unwrap();
+            let is_read = call.input["TableName"] == "outbox" && call.name != "DescribeTable";
+            if is_read && (has_pending || call.input["IndexName"].is_null()) {
+                let mut row = kept("Order#1", "api#placed", None);
+                row.insert("published_at".to_owned(), number_of(0));
+                row.extend(has_pending.then(|| ("pending".to_owned(), text("Order#1"))));
+                answer.output = page_of([row]);
+            }
+        })
+        .await;
+        for searched in ["placed", "Order#1"] {
+            let told = aws.text(&["trace", searched]);
+            let advice = ["the sweeper retries", "lacks the attribute pending"].map(|words| told.contains(words));
+            assert_eq!(advice, [is_found, !is_found], "{told}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_event_in_a_deleted_queue_gets_no_replay_under_next() {
     let aws = FakeAws::start(2, |call, answer| {
         if call.is("Scan", "outbox") {

@@ -342,7 +342,7 @@ impl Delivery<'_> {
 
     /// Returns whether this event is known to come before another one of its entity, which can be failing for lack of it.
     async fn precedes(&self, other_id: &str) -> bool {
-        let Some(Row { table, event }) = &self.lead.row else {
+        let Some(Row { table, event, .. }) = &self.lead.row else {
             return event_time(&self.lead.id).zip(event_time(other_id)).is_some_and(|(own, other)| own < other);
         };
         let selection = Selection {

@@ -14,6 +14,8 @@ use crate::shell::{Command, Suggest};
 use crate::text::{Text, text};
 use crate::wording::{self, count};
 
+const NOT_SWEPT: &str = "cannot find the event, because its row lacks the attribute pending";
+
 /// Returns when the event was written and published. `is_rejected` says that its publisher has quarantined it.
 pub(super) async fn steps(
     aws: &Aws,
@@ -24,7 +26,7 @@ pub(super) async fn steps(
 ) -> Vec<Step> {
     let system = &connections.publishing;
     let source = lead.key.as_deref().and_then(|key| key.split_once('#')).map(|(source, _)| source);
-    let Some(Row { table, event }) = &lead.row else {
+    let Some(Row { table, event, has_pending }) = &lead.row else {
         let is_own = |source: &str| system.functions.iter().any(|one| one.event_source() == Some(source));
         let detail = match source {
             _ if is_rejected => "but not accepted by every destination".to_owned(),
@@ -48,11 +50,12 @@ pub(super) async fn steps(
         [] => "no destination has accepted it yet".to_owned(),
         accepted => format!("accepted only by {}", accepted.join(", ")),
     };
+    let is_swept = *has_pending || system.keep_days(table) == 0;
     if let Some(outbox) = connections.outbox(table).filter(|outbox| !outbox.is_selected) {
         let is_awaited =
             selected.consumers().any(|consumer| connections.reach(consumer, outbox, event) != Reach::Refused);
-        let advice = is_awaited
-            .then(|| text!("the sweeper of {table} retries the event every minute; if it stays, tell its owner"));
+        let sweep = if is_swept { "retries the event every minute" } else { NOT_SWEPT };
+        let advice = is_awaited.then(|| text!("the sweeper of {table} {sweep}; if it stays, tell its owner"));
         return vec![
             written,
             Step { next: advice.into_iter().collect(), ..Step::new(None, relay, What::NotPublished, detail) },
@@ -69,10 +72,17 @@ pub(super) async fn steps(
         let (attempts, at) = (count(attempts.len(), "failed attempt"), wording::time(*at));
         detail = format!("{detail}; {attempts}, the last one at {at}: {error}");
     }
-    let mut next = vec![
-        "the sweeper retries the event every minute; fix the cause, and if there is none, look for it:".into(),
-        Suggest::Doctor.within(&system.scope).into(),
-    ];
+    let mut next = if is_swept {
+        vec!["the sweeper retries the event every minute; fix the cause, and if there is none, look for it:".into()]
+    } else {
+        vec![
+            text!(
+                "the sweeper {NOT_SWEPT}; unless its work was done another way, let an administrator copy pk to that attribute"
+            ),
+            "if the event then stays, fix the cause, and if there is none, look for it:".into(),
+        ]
+    };
+    next.push(Suggest::Doctor.within(&system.scope).into());
     // Events with the same error share a log line, which has only one of their ids.
     if attempts.is_empty() {
         let routes = system.routes(table);
