@@ -20,6 +20,7 @@ ALL = (
     "07b630b9",
     "66841718",
     "12d869cd",
+    "995af7f3",
 )
 
 # The first release has another layout, and test_first.py is its own check.
