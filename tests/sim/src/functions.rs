@@ -311,7 +311,7 @@ impl ConsumerProcess {
                 Some(response.batch_item_failures.into_iter().map(|failure| failure.item_identifier).collect())
             }
             Self::Naive(consumer) => Some(consumer.handle(batch).await),
-            Self::Generated(process) => Some(process.handle(event).await),
+            Self::Generated(process) => Some(process.handle(batch, event).await),
         }
     }
 }

@@ -22,6 +22,7 @@ const BYTES_PER_UNIT: usize = 1024;
 pub(crate) struct WriteUnits {
     /// All units so far, including those of cancelled transactions.
     pub(crate) billed: u64,
+    pub(crate) never_throttles: bool,
     /// The time until which each updated item has used its units, in milliseconds.
     used_until: HashMap<String, u64>,
 }
@@ -34,7 +35,7 @@ impl WriteUnits {
             used.get(item).map_or(now, |until| now.max(*until)) + units * 1000 / UNITS_PER_SECOND
         };
         let is_throttled = |(item, units, is_update): &(&str, u64, bool)| {
-            *is_update && until(&self.used_until, item, *units) > now + 1000
+            *is_update && !self.never_throttles && until(&self.used_until, item, *units) > now + 1000
         };
         if let Some(position) = writes.iter().position(is_throttled) {
             return Err(position);

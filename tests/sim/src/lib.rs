@@ -13,7 +13,7 @@
 //! * `stalls` stops producers for minutes in the middle of a commit.
 //! * `timers` schedules, cancels and fires timers, whose index is `due_index`.
 //! * `audit` compares the committed orders with the effects, and `timer_audit` checks the timers. Neither uses the library.
-//! * `oracle` compares generated handlers without conditions with a plain loop.
+//! * `oracle` compares generated handlers with a plain loop.
 //! * `load`, `outages` and `provider_outages` measure what a failure costs, with the times in `latency`.
 //! * [`Mutant`] is a naive design that the audit must catch, so that we know that it can.
 

@@ -7,7 +7,7 @@
 //! | `SEEDS` | runs this many seeds from `SEED` or from 1, however long that takes |
 //! | `CALM=1` | single calls fail, but no service is down |
 //! | `MUTANT` | replaces a part of oncebox by a naive design, and stops when it is caught; `list` lists the names |
-//! | `SERIAL=1` | runs only the oracle, which otherwise gets every seed too |
+//! | `SERIAL=1` | runs only the oracle, which otherwise gets every seed too. It draws three cases for each, or with `SERIAL=conditions` only the one whose handlers have conditions |
 //! | `LOAD=1` | simulates failures under load, and writes the table in `docs/appendix/test-methods.md` |
 //! | `OUTAGES=1` | simulates long outages, and writes their tables in `docs/reliability.md` and `docs/appendix/test-methods.md`; `providers` runs only those of providers, and a key of their table prints that row |
 
@@ -40,6 +40,7 @@ struct Task {
     is_calm: bool,
     mutant: Option<Mutant>,
     is_only_oracle: bool,
+    is_only_conditions: bool,
     has_guards: bool,
 }
 
@@ -70,7 +71,7 @@ fn main() -> ExitCode {
         println!("MUTANT is one of {}, {NO_GUARDS}", Mutant::ALL.map(Mutant::name).join(", "));
         return ExitCode::from(u8::from(name.as_deref() != Some("list")));
     }
-    let (seed, seeds) = (setting("SEED"), setting("SEEDS"));
+    let (seed, seeds, serial) = (setting("SEED"), setting("SEEDS"), setting::<String>("SERIAL"));
     let task = Task {
         first_seed: seed
             .unwrap_or_else(|| if name.is_some() || seeds.is_some() { 1 } else { fastrand::u32(..).into() }),
@@ -82,7 +83,8 @@ fn main() -> ExitCode {
         // Otherwise, an outage could cause what the mutant is blamed for.
         is_calm: mutant.is_some() || setting::<u8>("CALM").is_some(),
         mutant,
-        is_only_oracle: !has_guards || setting::<u8>("SERIAL").is_some(),
+        is_only_oracle: !has_guards || serial.is_some(),
+        is_only_conditions: serial.as_deref() == Some("conditions"),
         has_guards,
     };
     let Totals { result, failed, failed_cases } = task.run();
@@ -126,8 +128,10 @@ impl Task {
                     totals.lock().unwrap().add(plan, &report);
                 }
                 if self.mutant.is_none() {
-                    let cases = if self.has_guards {
-                        vec![Case::draw(seed), Case::draw_careless(seed)]
+                    let cases = if self.is_only_conditions {
+                        vec![Case::draw_conditions(seed)]
+                    } else if self.has_guards {
+                        vec![Case::draw(seed), Case::draw_careless(seed), Case::draw_conditions(seed)]
                     } else {
                         vec![Case::draw(seed).without_guards()]
                     };
@@ -173,6 +177,7 @@ impl Totals {
 
     fn add_comparison(&mut self, seed: u64, case: Case, comparison: &Comparison) {
         self.count("oracle_trace", comparison.trace >> 32);
+        self.count("known_limits", comparison.known_limits as u64);
         for outcome in Outcome::ALL {
             self.count(outcome.name(), (comparison.outcome == outcome).into());
         }

@@ -24,7 +24,7 @@ use crate::item_limit::WriteUnits;
 use crate::journal::Journal;
 use crate::mutants::Mutant;
 use crate::naive::NaiveState;
-use crate::oracle::Case;
+use crate::oracle::{Case, Observed};
 use crate::plan::{Failure, Fault, Plan, Target};
 use crate::provider::Ledger;
 use crate::requests::{self, Answer};
@@ -51,6 +51,7 @@ pub(crate) struct World {
     pub(crate) case: Option<Arc<Case>>,
     /// What the consumer of those handlers has reported.
     pub(crate) mistakes: MistakeLog,
+    pub(crate) observed: Mutex<Observed>,
     started: Instant,
     clock: PausedClock,
     pub(crate) ids: CountedIds,
@@ -101,6 +102,7 @@ impl World {
             mutant,
             case: None,
             mistakes: MistakeLog::new(),
+            observed: Mutex::default(),
             started: Instant::now(),
             clock: PausedClock::start(),
             ids: CountedIds::default(),

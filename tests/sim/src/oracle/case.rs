@@ -7,14 +7,14 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::SUBSCRIBER;
-use super::handler::{Branch, Edit, Method, Notice, Place, Read, Shape, Step, Task, Test, Write};
+use super::handler::{Branch, Edit, Method, Notice, OnFalse, Place, Read, Shape, Step, Task, Test, Write};
 use super::row::{Attributes, Field, Key, TABLES};
 use crate::plan::{Capacity, Failure, Fault, Plan, Target};
 
 pub(super) const SOURCE: &str = "/oracle";
 pub(super) const EVENT_TYPE: &str = "Task";
 
-/// Handlers without conditions, their messages, and the faults that they meet.
+/// Handlers, their messages, and the faults that they meet.
 #[derive(Debug, Clone)]
 pub struct Case {
     /// Has the seed, the instances, the kind of queue and the faults.
@@ -33,6 +33,8 @@ pub struct Case {
     pub(super) has_parents: bool,
     /// Whether items have more attributes than a guard can have.
     pub(super) has_wide_items: bool,
+    /// Whether handlers have conditions. Each then has a write, so that an inbox row alone is that of a stale event.
+    pub(super) has_conditions: bool,
     /// Whether a reported mistake can explain a lost update. Otherwise, the library must keep the handlers apart by itself.
     pub(super) can_lose_updates: bool,
 }
@@ -51,7 +53,13 @@ impl Message {
     pub(super) fn body(&self) -> String {
         let [task] = &self.tasks[..] else { return json!({ "tasks": self.tasks }).to_string() };
         let id = task.number.to_string();
-        json!({ "specversion": "1.0", "id": id, "source": SOURCE, "type": EVENT_TYPE, "data": task }).to_string()
+        json!({ "specversion": "1.0", "id": id, "source": SOURCE, "type": task.event_type(), "data": task }).to_string()
+    }
+}
+
+impl Task {
+    pub(super) fn event_type(self) -> String {
+        self.single.map_or(EVENT_TYPE.to_owned(), |single| format!("{single:?}"))
     }
 }
 
@@ -124,7 +132,7 @@ impl Case {
     fn of(steps: Vec<Step>, accounts: u64, events: u64, capacity: Capacity) -> Self {
         let message = |number: u64| {
             let (round, handler) = (number / steps.len() as u64, number as usize % steps.len());
-            let task = Task { number, handler, account: 1 + round % accounts, amount: 1 };
+            let task = Task { number, handler, account: 1 + round % accounts, amount: 1, single: None };
             Message { tasks: vec![task], group: 0, sent_at: 0 }
         };
         Self {
@@ -137,6 +145,7 @@ impl Case {
             has_guards: true,
             has_parents: false,
             has_wide_items: false,
+            has_conditions: false,
             can_lose_updates: false,
         }
     }
@@ -182,7 +191,10 @@ impl Case {
         for (position, handler) in self.handlers.iter().enumerate() {
             let has_lines = |steps: &[Step]| steps.iter().any(|step| step.place.is_line());
             let keeps_parent = |steps: &Vec<Step>| !has_lines(steps) || steps[0].place == Place::Parent;
-            for steps in fewer(handler).filter(|steps| !self.has_parents || keeps_parent(steps)) {
+            let is_valid = |steps: &Vec<Step>| {
+                (!self.has_parents || keeps_parent(steps)) && !(self.has_conditions && steps.is_empty())
+            };
+            for steps in fewer(handler).filter(is_valid) {
                 let mut case = self.clone();
                 case.handlers[position] = steps;
                 cases.push(case);
@@ -214,6 +226,8 @@ fn reading(field: Field, test: Test, then: Branch, otherwise: Branch) -> Step {
         test,
         then,
         otherwise,
+        conditions: Vec::new(),
+        on_false: OnFalse::Rerun,
         is_sdk: false,
         pause: Duration::ZERO,
     }
@@ -237,6 +251,9 @@ impl fmt::Display for Case {
         self.plan.faults.iter().try_for_each(|fault| writeln!(f, "Fault: {fault}"))?;
         for (position, steps) in self.handlers.iter().enumerate() {
             steps.iter().try_for_each(|step| writeln!(f, "Handler {position}: {step:?}"))?;
+        }
+        if self.has_conditions {
+            self.items.iter().try_for_each(|(key, item)| writeln!(f, "{key:?}: {}", json!(item)))?;
         }
         self.messages.iter().take(MAX_MESSAGES).try_for_each(|message| writeln!(f, "{message:?}"))?;
         write!(f, "{} messages in all", self.messages.len())

@@ -8,10 +8,12 @@ use serde_json::{Value, json};
 use super::SUBSCRIBER;
 use super::case::Case;
 use super::handler::{DELAY, FIRST_DUE, Note, Step, Task};
-use super::plain_loop::{PlainLoop, Version};
+use super::observed::Observed;
+use super::plain_loop::{Cause, PlainLoop, Version};
+use super::refusals::{Refusal, State, Verdict, commits_before, endless_batch};
 use super::row::{Attributes, Item, Key, LINES_OF_ACCOUNT, TABLES, TAGS, convert, from_item};
 use crate::audit::{integer, since_start, string};
-use crate::world::{TIMERS, World, millis};
+use crate::world::{TIMERS, World, lock, millis};
 
 /// The milliseconds that can pass between the start of a timer's duration and its commit.
 const COMMIT_TIME: u64 = 250;
@@ -24,13 +26,33 @@ struct Quarantined {
     detail: String,
 }
 
-pub(super) fn differences(case: &Case, world: &World) -> Vec<String> {
-    let commits = commits(world);
+/// The inbox row of an event. Those of a folded transaction have the order of its members.
+struct Commit {
+    event: u64,
+    at: u64,
+    is_stale: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Findings {
+    pub(super) differences: Vec<String>,
+    pub(super) known_limits: usize,
+}
+
+pub(super) fn findings(case: &Case, world: &World) -> Findings {
+    let observed = std::mem::take(&mut *lock(&world.observed));
+    let commits = commits(case, world, &observed);
     let mut quarantined = quarantined(case, world);
     if case.plan.is_fifo(SUBSCRIBER) {
         wait_for_groups(case, &commits, &mut quarantined);
     }
-    let (plain, mut found) = run_loop(case, &commits, &quarantined);
+    let refusals = refusals(case, &observed, &commits, &quarantined);
+    let (plain, Findings { differences: mut found, known_limits }) = run_loop(case, &commits, refusals);
+    let has_ended =
+        |event: &u64| quarantined.contains_key(event) || commits.iter().any(|commit| commit.event == *event);
+    let open = tasks(case).into_keys().filter(|event| !has_ended(event));
+    found.extend(open.map(|event| format!("event {event} is neither applied nor in quarantine")));
+    found.extend(endless_batch(case, &observed));
     let waiting = world.queue(SUBSCRIBER).waiting().len();
     found.extend((waiting > 0).then(|| format!("{waiting} messages are still in the queue")));
     if case.plan.is_fifo(SUBSCRIBER) {
@@ -42,7 +64,7 @@ pub(super) fn differences(case: &Case, world: &World) -> Vec<String> {
     let timers = world.tables.items(TIMERS).into_iter().map(|row| (note(&row), fixed_time(&row)));
     found.extend(different("timers", timers.collect(), plain.timers.into_values().collect()));
     found.extend(early_timer(world).filter(|_| case.has_exact_clocks()));
-    found
+    Findings { differences: found, known_limits }
 }
 
 /// Returns whether the string set of an item has been a list.
@@ -65,11 +87,22 @@ fn early_timer(world: &World) -> Option<String> {
     })
 }
 
-/// Returns each committed event with its time. The inbox rows of a folded transaction have the order of its members.
-fn commits(world: &World) -> Vec<(u64, u64)> {
-    let commit =
-        |key: &Item, at| (string(key, "pk").rsplit('#').next().unwrap().parse().unwrap(), since_start(world, at));
-    world.tables.stream("inbox").iter().map(|record| commit(&record.keys, record.written_at)).collect()
+fn commits(case: &Case, world: &World, observed: &Observed) -> Vec<Commit> {
+    let commit = |row: Item, at| Commit {
+        event: string(&row, "pk").rsplit('#').next().unwrap().parse().unwrap(),
+        at: since_start(world, at),
+        is_stale: case.has_conditions && observed.lone_rows.contains(&row),
+    };
+    world
+        .tables
+        .stream("inbox")
+        .into_iter()
+        .map(|record| commit(record.new_image.unwrap(), record.written_at))
+        .collect()
+}
+
+fn tasks(case: &Case) -> BTreeMap<u64, Task> {
+    case.messages.iter().flat_map(|message| &message.tasks).map(|task| (task.number, *task)).collect()
 }
 
 fn quarantined(case: &Case, world: &World) -> HashMap<u64, Quarantined> {
@@ -86,9 +119,9 @@ fn quarantined(case: &Case, world: &World) -> HashMap<u64, Quarantined> {
 }
 
 /// Lets each quarantined event start after the earlier ones of its group, whose writes its handler must have seen.
-fn wait_for_groups(case: &Case, commits: &[(u64, u64)], quarantined: &mut HashMap<u64, Quarantined>) {
-    let (applied_at, mut free_at) = (HashMap::<_, _>::from_iter(commits.iter().copied()), HashMap::new());
-    let mut originals = BTreeSet::new();
+fn wait_for_groups(case: &Case, commits: &[Commit], quarantined: &mut HashMap<u64, Quarantined>) {
+    let applied_at: HashMap<_, _> = commits.iter().map(|commit| (commit.event, commit.at)).collect();
+    let (mut originals, mut free_at) = (BTreeSet::new(), HashMap::new());
     for message in case.messages.iter().filter(|message| originals.insert(message.tasks[0].number)) {
         let free_at: &mut u64 = free_at.entry(message.group).or_default();
         for task in &message.tasks {
@@ -100,55 +133,94 @@ fn wait_for_groups(case: &Case, commits: &[(u64, u64)], quarantined: &mut HashMa
     }
 }
 
-/// Runs the committed events. Each of the others must be in quarantine, and the loop must refuse it too, at some moment
-/// between its start and its quarantine.
-fn run_loop<'a>(
-    case: &'a Case,
-    commits: &[(u64, u64)],
+/// Returns the stale events, the deliveries that were retried because of their own writes, and the events that have stayed in
+/// quarantine.
+fn refusals(
+    case: &Case,
+    observed: &Observed,
+    commits: &[Commit],
     quarantined: &HashMap<u64, Quarantined>,
-) -> (PlainLoop<'a>, Vec<String>) {
-    let tasks = case.messages.iter().flat_map(|message| &message.tasks).map(|task| (task.number, *task));
-    let mut unexplained: BTreeMap<u64, Task> = tasks.collect();
-    let committed: Vec<_> = commits.iter().map(|(event, _)| unexplained.remove(event)).collect();
-    let (mut plain, mut found, mut since) = (PlainLoop::new(case), Vec::new(), 0);
-    let mut explain = |plain: &PlainLoop<'_>, since: u64, until: u64| {
-        let was_open = |entry: &Quarantined| entry.started_at <= until && since <= entry.quarantined_at;
-        unexplained
-            .retain(|event, task| !quarantined.get(event).is_some_and(was_open) || plain.effects(*task).is_some());
+) -> Vec<Refusal> {
+    let (tasks, events) = (tasks(case), Vec::from_iter(commits.iter().map(|commit| commit.event)));
+    let before = commits_before(case, observed, &events);
+    let refusal = |event: u64, verdict, decided_at| Refusal {
+        task: tasks[&event],
+        verdict,
+        started_at: 0,
+        returned_at: observed.returned_at(event),
+        decided_at,
+        after_commits: before[&event],
     };
-    for (&(event, at), task) in commits.iter().zip(committed) {
-        explain(&plain, since, at);
+    let stale = commits.iter().filter(|commit| commit.is_stale);
+    let mut refusals: Vec<_> = stale.map(|commit| refusal(commit.event, Verdict::Stale, commit.at)).collect();
+    for invocation in &observed.invocations {
+        refusals.extend(invocation.refused.iter().map(|(event, error)| Refusal {
+            returned_at: invocation.returned_at(*event).unwrap(),
+            ..refusal(*event, Verdict::Retried(error.clone()), invocation.ended_at)
+        }));
+    }
+    // After a retry that is checked above, the handler gives up.
+    for event in tasks.keys().filter(|event| !events.contains(event) && !observed.was_refused(**event)) {
+        refusals.extend(quarantined.get(event).map(|entry| Refusal {
+            started_at: entry.started_at,
+            ..refusal(*event, Verdict::Quarantined(entry.detail.clone()), entry.quarantined_at)
+        }));
+    }
+    refusals
+}
+
+/// Runs the applied events, and looks in the states between them for the cause of each refusal.
+fn run_loop<'a>(case: &'a Case, commits: &[Commit], mut refusals: Vec<Refusal>) -> (PlainLoop<'a>, Findings) {
+    let (mut plain, mut findings, mut open, mut since) = (PlainLoop::new(case), Findings::default(), tasks(case), 0);
+    let mut excused = BTreeSet::new();
+    let key = |refusal: &Refusal| (refusal.task.number, refusal.decided_at);
+    for position in 0..=commits.len() {
+        let next = commits.get(position);
+        let state = State { plain: &plain, commits: position, since, until: next.map_or(u64::MAX, |next| next.at) };
+        refusals.retain(|refusal| !refusal.is_justified_by(&state));
+        excused.extend(refusals.iter().filter(|refusal| refusal.has_met_new_null(&state)).map(key));
+
+        let Some(&Commit { event, at, is_stale }) = next else { break };
         since = at;
-        match task.map(|task| plain.effects(task)) {
-            Some(Some(effects)) => plain.commit(event, effects),
-            Some(None) => found.push(format!("event {event} is applied, but the loop refuses it")),
-            None => found.push(format!("event {event} is applied twice")),
+        let Some(task) = open.remove(&event) else {
+            findings.differences.push(format!("event {event} is applied twice"));
+            continue;
+        };
+        match if is_stale { Ok(Vec::new()) } else { plain.effects(task) } {
+            Ok(effects) => plain.commit(event, effects),
+            // A known limit: DynamoDB sees only the size of the item after all writes of a transaction.
+            Err(causes) if causes.iter().all(|cause| *cause == Cause::TooLarge) => {
+                findings.known_limits += 1;
+                plain.commit(event, plain.intended(task).unwrap());
+            }
+            Err(causes) => {
+                findings.differences.push(format!("event {event} is applied, but the loop refuses it: {causes:?}"))
+            }
         }
     }
-    explain(&plain, since, u64::MAX);
-    found.extend(unexplained.keys().map(|event| match quarantined.get(event) {
-        Some(entry) => format!("event {event} is in quarantine, but the loop applies it: {}", entry.detail),
-        None => format!("event {event} is neither applied nor in quarantine"),
-    }));
-    (plain, found)
+    let (known, wrong): (Vec<_>, Vec<_>) = refusals.iter().partition(|refusal| excused.contains(&key(refusal)));
+    findings.known_limits += known.len();
+    findings.differences.extend(wrong.into_iter().map(Refusal::describe));
+    (plain, findings)
 }
 
 /// Finds an event that has overtaken an earlier one of its FIFO group.
 ///
 /// A group continues after an event that is refused. That event can still be applied later: from a copy, or when the other
 /// events of its message have ended and its handler runs once more.
-fn out_of_order(case: &Case, commits: &[(u64, u64)], quarantined: &HashMap<u64, Quarantined>) -> Option<String> {
+fn out_of_order(case: &Case, commits: &[Commit], quarantined: &HashMap<u64, Quarantined>) -> Option<String> {
     let mut positions: Vec<(u64, u64)> = Vec::new();
     for message in &case.messages {
         for task in &message.tasks {
-            let can_be_late = message.tasks.len() > 1 && case.handlers[task.handler].iter().any(Step::can_refuse);
+            let can_be_refused = case.has_conditions || case.handlers[task.handler].iter().any(Step::can_refuse);
+            let can_be_late = message.tasks.len() > 1 && can_be_refused;
             if !can_be_late && !quarantined.contains_key(&task.number) {
                 positions.push((task.number, message.group));
             }
         }
     }
     let mut last = HashMap::new();
-    commits.iter().find_map(|(event, _)| {
+    commits.iter().find_map(|Commit { event, .. }| {
         let position = positions.iter().position(|(sent, _)| sent == event)?;
         let later = last.insert(positions[position].1, position).filter(|later| *later > position)?;
         Some(format!("event {} is applied before event {event} of its group", positions[later].0))
@@ -172,6 +244,8 @@ fn different_items(case: &Case, world: &World, plain: &PlainLoop<'_>) -> Vec<Str
         if !case.items.contains_key(&key) {
             stream.insert(0, None);
         }
+        // The library can change only its markers.
+        stream.dedup();
         let (stored, expected) = (stream.last().unwrap().as_ref(), plain.item(key));
         if stored != expected {
             return Some(format!("{key:?} is {}, but the loop leaves {}", json!(stored), json!(expected)));

@@ -17,7 +17,7 @@ use fastrand::Rng;
 
 use super::SUBSCRIBER;
 use super::case::{Case, Message, leaves_no_doubt};
-use super::handler::{Branch, Edit, Method, Notice, Place, Read, Shape, Step, Task, Test, Write};
+use super::handler::{Branch, Edit, Method, Notice, OnFalse, Place, Read, Shape, Step, Task, Test, Write};
 use super::row::{Attributes, Field, Key, LINES_OF_ACCOUNT, RATE, Row, TABLES};
 use crate::plan::{Capacity, Failure, Fault, Plan, Target};
 
@@ -30,7 +30,7 @@ const MAX_EVENTS: u64 = 100;
 
 /// What the handlers of a case can do.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Style {
+pub(super) enum Style {
     Careful,
     /// One instance lets the writers of an item take turns, so handlers can count and add attributes.
     OneInstance,
@@ -38,6 +38,8 @@ enum Style {
     OneMessage,
     /// Handlers on any number of instances make mistakes that the library must report.
     Careless,
+    /// The module `draw_conditions` has these handlers.
+    Conditions,
 }
 
 impl Case {
@@ -74,16 +76,17 @@ impl Case {
             has_guards: true,
             has_parents: draw.has_parents,
             has_wide_items,
+            has_conditions: false,
             can_lose_updates: style == Style::Careless,
         }
     }
 }
 
-struct Draw {
-    random: Rng,
-    style: Style,
-    has_parents: bool,
-    is_slow: bool,
+pub(super) struct Draw {
+    pub(super) random: Rng,
+    pub(super) style: Style,
+    pub(super) has_parents: bool,
+    pub(super) is_slow: bool,
 }
 
 impl Draw {
@@ -100,15 +103,15 @@ impl Draw {
         Duration::from_millis(if self.is_slow { self.one_of(&[0, 30, 200]) } else { 0 })
     }
 
-    fn one_of<T: Copy>(&mut self, all: &[T]) -> T {
+    pub(super) fn one_of<T: Copy>(&mut self, all: &[T]) -> T {
         all[self.random.usize(..all.len())]
     }
 
-    fn percent(&mut self, percent: u8) -> bool {
+    pub(super) fn percent(&mut self, percent: u8) -> bool {
         self.random.u8(..100) < percent
     }
 
-    fn some_of<T: Copy>(&mut self, all: &[T], percent: u8) -> Vec<T> {
+    pub(super) fn some_of<T: Copy>(&mut self, all: &[T], percent: u8) -> Vec<T> {
         all.iter().copied().filter(|_| self.percent(percent)).collect()
     }
 
@@ -120,7 +123,7 @@ impl Draw {
         fields
     }
 
-    fn plan(&mut self, seed: u64, seconds: u64) -> Plan {
+    pub(super) fn plan(&mut self, seed: u64, seconds: u64) -> Plan {
         use Failure::{Crashes, Hangs, IsSlow, LosesAnswers, Refuses, Throttles};
         let mut failures =
             [Refuses, Throttles, Hangs, IsSlow, LosesAnswers].map(|one| (Target::DynamoDb, one)).to_vec();
@@ -140,7 +143,9 @@ impl Draw {
         let is_fifo = self.percent(30);
         let batch_size = self.one_of(if is_fifo { &[1, 3, 10, 10] } else { &[1, 10, 10, 100] });
         let capacity = match self.style {
-            Style::Careful | Style::Careless => Capacity { instances: self.one_of(&[1, 2, 3, 5, 20]), batch_size },
+            Style::Careful | Style::Careless | Style::Conditions => {
+                Capacity { instances: self.one_of(&[1, 2, 3, 5, 20]), batch_size }
+            }
             Style::OneInstance => Capacity { instances: 1, batch_size: batch_size.max(10) },
             Style::OneMessage => Capacity { instances: 1, batch_size: 1 },
         };
@@ -156,7 +161,7 @@ impl Draw {
     }
 
     /// Returns all lines and some of the other items, each with some of its attributes.
-    fn items(&mut self, accounts: u64, are_wide: bool) -> BTreeMap<Key, Attributes> {
+    pub(super) fn items(&mut self, accounts: u64, are_wide: bool) -> BTreeMap<Key, Attributes> {
         let others: Vec<Key> = (0..=accounts).map(Key::Account).chain([Key::Total]).collect();
         let lines = (1..=accounts).flat_map(|account| (0..LINES_OF_ACCOUNT).map(move |line| Key::Line(account, line)));
         let keys: Vec<Key> = self.some_of(&others, 60).into_iter().chain(lines).collect();
@@ -173,10 +178,11 @@ impl Draw {
         keys.into_iter().map(item).collect()
     }
 
-    fn messages(&mut self, handlers: usize, accounts: u64, millis: u64) -> Vec<Message> {
+    pub(super) fn messages(&mut self, handlers: usize, accounts: u64, millis: u64) -> Vec<Message> {
         let (events, groups) = (self.random.u64(10..=MAX_EVENTS), self.one_of(&[1, 4, 50]));
         let (several, copies, busy) = (self.one_of(&[0, 0, 20, 100]), self.one_of(&[0, 10, 50]), self.one_of(&[0, 60]));
         let several = if self.style == Style::OneMessage { 100 } else { several };
+        let singles = (self.style == Style::Conditions).then(|| self.one_of(&[0, 0, 20]));
         let (mut messages, mut next) = (Vec::new(), 0);
         while next < events {
             let count = if self.percent(several) { self.random.u64(2..=12) } else { 1 };
@@ -185,6 +191,7 @@ impl Draw {
                 handler: self.random.usize(..handlers),
                 account: if self.percent(busy) { 1 } else { self.random.u64(1..=accounts) },
                 amount: self.random.i64(1..=4),
+                single: singles.is_some_and(|singles| self.percent(singles)).then(|| self.single()),
             };
             let tasks = (next..next + count).map(task).collect();
             let message = Message { tasks, group: self.random.u64(..groups), sent_at: next * millis / events };
@@ -240,6 +247,8 @@ impl Draw {
             test: Test::Always,
             then,
             otherwise,
+            conditions: Vec::new(),
+            on_false: OnFalse::Permanent,
             is_sdk,
             pause: self.pause(),
         }
@@ -285,7 +294,18 @@ impl Draw {
             otherwise = Write::Refuse;
         }
         let (then, otherwise) = (Branch(then, self.notice()), Branch(otherwise, self.notice()));
-        Step { place, read: Some(Read { method, shape }), looks_at, test, then, otherwise, is_sdk, pause: self.pause() }
+        Step {
+            place,
+            read: Some(Read { method, shape }),
+            looks_at,
+            test,
+            then,
+            otherwise,
+            conditions: Vec::new(),
+            on_false: OnFalse::Rerun,
+            is_sdk,
+            pause: self.pause(),
+        }
     }
 
     fn method(&mut self, place: Place) -> Method {
@@ -324,7 +344,18 @@ impl Draw {
         };
         let test = self.one_of(&[Test::Always, Test::Below(3), Test::Even]);
         let (then, otherwise) = (Branch(then, self.notice()), Branch(otherwise, self.notice()));
-        Some(Step { place, read: Some(read), looks_at, test, then, otherwise, is_sdk: false, pause: self.pause() })
+        Some(Step {
+            place,
+            read: Some(read),
+            looks_at,
+            test,
+            then,
+            otherwise,
+            conditions: Vec::new(),
+            on_false: OnFalse::Rerun,
+            is_sdk: false,
+            pause: self.pause(),
+        })
     }
 
     /// Only a put is reported, so handlers on several instances use no other write.

@@ -1,6 +1,7 @@
 //! The consumer of the generated handlers, which is wired as a user wires it.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -10,45 +11,51 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
 use oncebox::config::Reader;
-use oncebox::consumer::Consumer;
+use oncebox::consumer::{Consumer, Verdict};
 use oncebox::decode;
-use oncebox::dynamodb::{Database, Item, Page, Query, Store, StoreError, WriteError};
+use oncebox::dynamodb::{CancelCode, Database, Item, Page, Query, Store, StoreError, Write, WriteError};
+use oncebox::effect::{self, Insert, Upsert};
 use oncebox::event::Envelope;
 use oncebox::operations::{EnvParts, Wired};
 use oncebox::prelude::*;
 use oncebox::time::{Clock, Deadline};
-use oncebox_testing::{ScriptedTransport, aws_config};
+use oncebox_testing::{ScriptedTransport, aws_config, number};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::SUBSCRIBER;
 use super::case::{Case, EVENT_TYPE, SOURCE};
-use super::handler::{self, Action, Change, DELAY, Effect, Method, Note, Tables, Task};
+use super::handler::{self, Action, Change, Condition, DELAY, Effect, Method, Note, OnFalse, Tables, Task};
+use super::observed::Invocation;
 use super::row::{
-    ACCOUNTS, Decimal, INDEX, Key, LINES, Status, TAGS, TOTALS, convert, from_item, to_attribute, to_item,
+    ACCOUNTS, Decimal, Field, INDEX, Key, LINES, Status, TAGS, TOTALS, convert, from_item, to_attribute, to_item,
 };
 use crate::functions::{MAX_CLOCK_ERROR, MAX_RECEIVES, timeout};
 use crate::latency::{self, about};
 use crate::network::Network;
 use crate::request_hash::Traced;
-use crate::sqs::QueueClient;
+use crate::sqs::{self, QueueClient};
 use crate::topology::Topic;
-use crate::world::{TIMERS, World, millis};
+use crate::world::{TIMERS, World, lock, millis};
 
 oncebox::event!(Note = "Noted", aggregate "Thing", id about);
+
+/// Parts of the errors with which an event is retried because of its own writes.
+const REFUSALS: [&str; 3] = ["a condition of the effects was false", "ValidationError", "does not exist"];
 
 /// An instance of the function.
 pub(crate) struct Process {
     database: Database,
     consumer: Consumer,
+    connection: Connection,
 }
 
 impl Process {
     pub(crate) fn start(world: &Arc<World>, case: &Arc<Case>) -> Self {
         let error = if case.has_exact_clocks() { 0 } else { millis(MAX_CLOCK_ERROR).cast_signed() };
         let clock_error = SignedDuration::from_millis(fastrand::i64(-error..=error));
-        let connection = Connection { world: Arc::downgrade(world), clock_error };
+        let connection = Connection { world: Arc::downgrade(world), clock_error, invocation: Arc::default() };
         let database = Database::new(connection.clone()).with_time(connection.clone(), world.ids.clone());
         let database = database.with_mistake_log(&world.mistakes);
         let parts = EnvParts::new(Reader::new(setting), database.clone(), aws_config(ScriptedTransport::default()));
@@ -60,21 +67,38 @@ impl Process {
             ];
             let tables = tables.map(|table| if case.folding.contains(&table.name()) { table.folding() } else { table });
             let (own_reads, outbox) = (Reads::new(env.database()), env.outbox());
-            env.consumer("oracle", Arc::new(App { case: Arc::clone(case), tables, own_reads, outbox, connection }))
+            let app = App { case: Arc::clone(case), tables, own_reads, outbox, connection: connection.clone() };
+            env.consumer("oracle", Arc::new(app))
                 .queue(Arc::new(QueueClient(Arc::clone(world), SUBSCRIBER)))
                 .decode(decode::with(|message| Ok(several_events(message.body())?)))
                 .on_type(EVENT_TYPE, handle)
+                .on_type("Change", change)
+                .on_type("Insert", insert)
+                .on_type("Upsert", upsert)
         });
         let Wired::Consumer(consumer) = wired.now_or_never().unwrap().unwrap() else {
             unreachable!("it is a consumer")
         };
-        Self { database, consumer }
+        Self { database, consumer, connection }
     }
 
     /// Returns the ids of the messages that failed.
-    pub(crate) async fn handle(&self, event: &str) -> HashSet<String> {
-        let response = self.consumer.handle(event, Deadline::after(self.database.now(), timeout(SUBSCRIBER))).await;
-        response.unwrap().batch_item_failures.into_iter().map(|failure| failure.item_identifier).collect()
+    pub(crate) async fn handle(&self, batch: &[sqs::Message], event: &str) -> HashSet<String> {
+        let events: Vec<Vec<u64>> = batch.iter().map(|message| events_of(&message.body)).collect();
+        self.connection.begin(Invocation { events: events.concat(), ..Invocation::default() });
+        let deadline = Deadline::after(self.database.now(), timeout(SUBSCRIBER));
+        let results = self.consumer.process(event, deadline).await.unwrap();
+
+        self.connection.observe(|invocation, now| {
+            invocation.ended_at = now;
+            for (result, events) in results.iter().zip(&events) {
+                invocation.refused.extend(result.events().filter_map(|(position, verdict)| {
+                    let Verdict::Transient(error) = verdict else { return None };
+                    REFUSALS.iter().any(|words| error.contains(words)).then(|| (events[position], error.clone()))
+                }));
+            }
+        });
+        batch.iter().zip(results).filter(|(_, result)| result.is_retried()).map(|(message, _)| message.id()).collect()
     }
 }
 
@@ -101,7 +125,12 @@ fn several_events(body: &str) -> serde_json::Result<Vec<Envelope>> {
         tasks: Vec<Task>,
     }
     let Body { tasks } = serde_json::from_str(body)?;
-    tasks.iter().map(|task| Envelope::new(SOURCE, task.number.to_string(), EVENT_TYPE, task)).collect()
+    tasks.iter().map(|task| Envelope::new(SOURCE, task.number.to_string(), task.event_type(), task)).collect()
+}
+
+fn events_of(body: &str) -> Vec<u64> {
+    let events = several_events(body).unwrap_or_else(|_| vec![Envelope::parse(body).unwrap()]);
+    events.iter().map(|event| event.id.parse().unwrap()).collect()
 }
 
 struct App {
@@ -115,14 +144,18 @@ struct App {
 
 async fn handle(task: Message<Task>, reads: Reads, app: Arc<App>) -> Result<Effects, HandlerError> {
     let tables = (&*app, if app.case.has_guards { &reads } else { &app.own_reads });
-    let effects = handler::handle(&app.case.handlers[task.handler], *task, app.case.accounts, &tables).await?;
-    let effects = effects.ok_or_else(|| HandlerError::permanent("the handler refuses the event"))?;
+    let effects = handler::handle(&app.case.handlers[task.handler], *task, app.case.accounts, &tables).await;
+    app.returning(*task)?;
+    let effects = effects?.ok_or_else(|| HandlerError::permanent("the handler refuses the event"))?;
     Ok(effects.into_iter().fold(Effects::new(), |effects, effect| match effect {
         Effect::Write { action: Action::Check, .. } if !app.case.has_guards => effects,
-        Effect::Write { key, action, is_sdk } if is_sdk && !matches!(action, Action::Check) => {
+        Effect::Write { key, action, is_sdk, .. } if is_sdk && !matches!(action, Action::Check) => {
             sdk_write(effects, key, action)
         }
-        Effect::Write { key, action, .. } => typed_write(effects, app.table(key), key, action),
+        Effect::Write { key, action, conditions, on_false, .. } => {
+            let write = conditions.into_iter().fold(typed_write(app.table(key), key, action), require);
+            effects.apply_or(write, meaning(on_false))
+        }
         Effect::Emit(note) => effects.emit(note),
         Effect::Schedule { name, due: Some(due), note } => effects.schedule(name, due, note),
         Effect::Schedule { name, due: None, note } => effects.schedule(name, DELAY, note),
@@ -130,7 +163,34 @@ async fn handle(task: Message<Task>, reads: Reads, app: Arc<App>) -> Result<Effe
     }))
 }
 
+async fn change(task: Message<Task>, app: Arc<App>) -> Result<effect::Change, HandlerError> {
+    app.returning(*task)?;
+    Ok(effect::Change::once(ACCOUNTS, account(*task)).add(Field::Stock.name(), number(task.amount)))
+}
+
+async fn insert(task: Message<Task>, app: Arc<App>) -> Result<Insert, HandlerError> {
+    app.returning(*task)?;
+    let item = account(*task).into_iter().chain([(Field::Stock.name(), number(task.amount))]);
+    Ok(Insert::once(ACCOUNTS, ["id"], item.collect()))
+}
+
+async fn upsert(task: Message<Task>, app: Arc<App>) -> Result<Upsert, HandlerError> {
+    app.returning(*task)?;
+    Ok(Upsert::if_newer(ACCOUNTS, account(*task), task.number).set(Field::Stock.name(), number(task.amount)))
+}
+
+fn account(task: Task) -> Item {
+    to_item(&Key::Account(task.account).attributes())
+}
+
 impl App {
+    /// Notes that a handler returns now. It gives up on an event whose writes have failed, which could be retried for days.
+    fn returning(&self, task: Task) -> Result<(), HandlerError> {
+        self.connection.observe(|invocation, now| invocation.returns.push((task.number, now)));
+        let gives_up = lock(&self.connection.network().0.observed).was_refused(task.number);
+        if gives_up { Err(HandlerError::permanent("the handler gives up")) } else { Ok(()) }
+    }
+
     fn table(&self, key: Key) -> &Table {
         self.tables.iter().find(|table| table.name() == key.table()).unwrap()
     }
@@ -179,9 +239,9 @@ impl Tables for (&App, &Reads) {
     }
 }
 
-fn typed_write(effects: Effects, table: &Table, key: Key, action: Action) -> Effects {
-    let (item, mut on_false) = (table.item(key.attributes()), OnConditionFailed::Rerun);
-    let write = match action {
+fn typed_write(table: &Table, key: Key, action: Action) -> Write {
+    let item = table.item(key.attributes());
+    match action {
         Action::Put(row) => table.put(row),
         Action::PutMap(item) => table.put(item),
         Action::Delete => item.delete(),
@@ -192,16 +252,31 @@ fn typed_write(effects: Effects, table: &Table, key: Key, action: Action) -> Eff
             Change::AddCents(cents) if cents < 0 => write.subtract(&name, Decimal(-cents)),
             Change::AddCents(cents) if cents % 100 == 0 => write.add(&name, cents / 100),
             Change::AddCents(cents) => write.add(&name, Decimal(cents)),
-            Change::Take { amount, is_final } => {
-                if is_final {
-                    on_false = OnConditionFailed::Permanent("the stock is too low".to_owned());
-                }
-                write.subtract(&name, amount).leaving_at_least(0)
-            }
+            Change::Take(amount) => write.subtract(&name, amount).leaving_at_least(0),
             Change::Remove => write.remove(&name),
         }),
-    };
-    effects.apply_or(write, on_false)
+    }
+}
+
+fn require(write: Write, condition: Condition) -> Write {
+    match condition {
+        Condition::Exists => write.if_exists(),
+        Condition::Absent => write.if_absent(),
+        Condition::IsSome(field) => write.if_some(&field.name()),
+        Condition::IsNone(field) => write.if_none(&field.name()),
+        Condition::Equals(field, number) => write.if_eq(&field.name(), number),
+        Condition::Differs(field, number) => write.if_ne(&field.name(), number),
+        Condition::Below(field, number) => write.if_lt(&field.name(), number),
+        Condition::AtLeast(field, number) => write.if_ge(&field.name(), number),
+    }
+}
+
+fn meaning(on_false: OnFalse) -> OnConditionFailed {
+    match on_false {
+        OnFalse::Rerun => OnConditionFailed::Rerun,
+        OnFalse::Permanent => OnConditionFailed::Permanent("a condition is false".to_owned()),
+        OnFalse::Stale => OnConditionFailed::Stale,
+    }
 }
 
 fn sdk_write(effects: Effects, key: Key, action: Action) -> Effects {
@@ -220,7 +295,7 @@ fn sdk_write(effects: Effects, key: Key, action: Action) -> Effects {
             Change::Set(value) => ("SET", format!("#{alias} = :{alias}"), Some(value)),
             Change::AddCents(cents) => ("ADD", format!("#{alias} :{alias}"), Some(json!(cents as f64 / 100.0))),
             Change::Remove => ("REMOVE", format!("#{alias}"), None),
-            Change::Take { .. } => unreachable!("only a typed write has a floor"),
+            Change::Take(_) => unreachable!("only a typed write has a floor"),
         };
         clauses.entry(clause).or_default().push(part);
         update = update.expression_attribute_names(format!("#{alias}"), &name);
@@ -237,11 +312,26 @@ fn sdk_write(effects: Effects, key: Key, action: Action) -> Effects {
 struct Connection {
     world: Weak<World>,
     clock_error: SignedDuration,
+    /// The position of its latest invocation among those that were observed.
+    invocation: Arc<AtomicUsize>,
 }
 
 impl Connection {
     fn network(&self) -> Network {
         Network(self.world.upgrade().unwrap())
+    }
+
+    fn begin(&self, invocation: Invocation) {
+        let world = self.network().0;
+        let invocations = &mut lock(&world.observed).invocations;
+        self.invocation.store(invocations.len(), Ordering::Relaxed);
+        invocations.push(invocation);
+    }
+
+    /// Adds to what is known about the running invocation. `note` also gets the time.
+    fn observe(&self, note: impl FnOnce(&mut Invocation, u64)) {
+        let world = self.network().0;
+        note(&mut lock(&world.observed).invocations[self.invocation.load(Ordering::Relaxed)], world.now());
     }
 }
 
@@ -257,7 +347,20 @@ impl Store for Connection {
         actions: Vec<TransactWriteItem>,
         token: &'a str,
     ) -> BoxFuture<'a, Result<(), WriteError>> {
-        async move { self.network().transact(actions, token).await }.boxed()
+        Box::pin(async move {
+            if let [TransactWriteItem { put: Some(row), .. }] = &actions[..] {
+                lock(&self.network().0.observed).lone_rows.push(row.item.clone());
+            }
+            let result = self.network().transact(actions, token).await;
+            let is_own_fault =
+                |code: &CancelCode| matches!(code, CancelCode::ConditionalCheckFailed | CancelCode::ValidationError);
+            if result.is_ok()
+                || matches!(&result, Err(WriteError::Cancelled(reasons)) if reasons.iter().any(|reason| is_own_fault(&reason.code)))
+            {
+                self.observe(|invocation, _| invocation.transactions += 1);
+            }
+            result
+        })
     }
 
     fn put(&self, put: Put) -> BoxFuture<'_, Result<(), WriteError>> {

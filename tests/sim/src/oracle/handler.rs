@@ -1,5 +1,5 @@
-//! Handlers as people first write them: read, decide and write, without a condition. They are data, so that a seed can
-//! draw them and a failing one can be made smaller.
+//! Handlers that read, decide and write, with or without conditions. They are data, so that a seed can draw them and a failing
+//! one can be made smaller.
 
 use std::time::Duration;
 
@@ -24,6 +24,19 @@ pub(super) struct Task {
     pub(super) account: u64,
     /// At least 1.
     pub(super) amount: i64,
+    /// Replaces the effects of its handler.
+    pub(super) single: Option<Single>,
+}
+
+/// An effect on the event's account alone. It is also the type of the event.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) enum Single {
+    /// Adds the amount to the stock.
+    Change,
+    /// Has the amount as its stock.
+    Insert,
+    /// Sets the stock to the amount. Its version is the number of the event.
+    Upsert,
 }
 
 /// The data of an emitted or scheduled event.
@@ -45,6 +58,9 @@ pub(super) struct Step {
     pub(super) test: Test,
     pub(super) then: Branch,
     pub(super) otherwise: Branch,
+    pub(super) conditions: Vec<Condition>,
+    /// What it means if one of them, or a floor, is false.
+    pub(super) on_false: OnFalse,
     /// Whether the write is one of the SDK's own actions.
     pub(super) is_sdk: bool,
     /// How long the handler works after the read.
@@ -108,6 +124,25 @@ pub(super) enum Test {
     HasStock,
 }
 
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Condition {
+    Exists,
+    Absent,
+    IsSome(Field),
+    IsNone(Field),
+    Equals(Field, i64),
+    Differs(Field, i64),
+    Below(Field, i64),
+    AtLeast(Field, i64),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum OnFalse {
+    Rerun,
+    Permanent,
+    Stale,
+}
+
 #[derive(Debug, Clone)]
 pub(super) struct Branch(pub(super) Write, pub(super) Notice);
 
@@ -133,7 +168,7 @@ pub(super) enum Edit {
     Set,
     Add,
     Subtract,
-    /// Subtracts with a floor of 0. If the step has not read the item, a false floor quarantines the event.
+    /// Subtracts with a floor of 0.
     Take,
     Remove,
 }
@@ -151,7 +186,7 @@ pub(super) enum Notice {
 /// A part of what a handler returns.
 #[derive(Debug)]
 pub(super) enum Effect {
-    Write { key: Key, action: Action, is_sdk: bool },
+    Write { key: Key, action: Action, conditions: Vec<Condition>, on_false: OnFalse, is_sdk: bool },
     Emit(Note),
     Schedule { name: String, due: Option<Timestamp>, note: Note },
     Cancel { name: String, about: String },
@@ -170,7 +205,7 @@ pub(super) enum Action {
 pub(super) enum Change {
     Set(Value),
     AddCents(i64),
-    Take { amount: i64, is_final: bool },
+    Take(i64),
     Remove,
 }
 
@@ -301,7 +336,8 @@ impl Run {
             Write::Nothing => None,
             Write::Refuse => return false,
         };
-        self.effects.extend(action.map(|action| Effect::Write { key, action, is_sdk: step.is_sdk }));
+        let (conditions, on_false, is_sdk) = (step.conditions.clone(), step.on_false, step.is_sdk);
+        self.effects.extend(action.map(|action| Effect::Write { key, action, conditions, on_false, is_sdk }));
         let name = format!("{key:?}");
         let due = FIRST_DUE + SignedDuration::from_secs(self.task.number.cast_signed());
         self.effects.extend(match notice {
@@ -326,7 +362,7 @@ impl Run {
             Edit::Set => Change::Set(self.changed(row.only(&step.looks_at), &[field]).value(field)),
             Edit::Add => Change::AddCents(cents),
             Edit::Subtract => Change::AddCents(-cents),
-            Edit::Take => Change::Take { amount: self.task.amount, is_final: step.read.is_none() },
+            Edit::Take => Change::Take(self.task.amount),
             Edit::Remove => Change::Remove,
         }
     }

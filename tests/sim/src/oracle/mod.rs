@@ -1,25 +1,31 @@
-//! Checks that handlers without conditions have the result of a plain loop, or that the library reports their mistake.
+//! Checks that handlers have the result of a plain loop, or that the library reports their mistake.
 //!
 //! A [`Case`] has generated handlers and their messages. They run twice: through the library, on several instances with
 //! faults, and then in a plain loop over a `HashMap`, in the order of the inbox rows. Both must leave the same items,
 //! events and timers, unless a handler makes a mistake that can change them and the library has reported it.
+//! The loop must also refuse each event that the library refuses, and a batch must end after few transactions.
 //!
 //! | Module | Has |
 //! |---|---|
 //! | `row` | the structs that handlers read and write |
 //! | `handler` | the handlers as data, and the code that runs them in both places |
-//! | `case`, `draw` | what happens in a run, and how a seed decides it |
+//! | `case`, `draw`, `draw_conditions` | what happens in a run, and how a seed decides it |
 //! | `function` | the consumer, which is the only part that uses the library |
+//! | `observed` | what its invocations have done |
 //! | `plain_loop` | the `HashMap` |
 //! | `compare` | the differences |
+//! | `refusals` | whether a refusal had to be, and whether a batch ends |
 //! | `verdict` | the mistakes of the handlers, and what the differences and the reports mean |
 
 mod case;
 mod compare;
 mod draw;
+mod draw_conditions;
 mod function;
 mod handler;
+mod observed;
 mod plain_loop;
+mod refusals;
 mod row;
 mod verdict;
 
@@ -32,18 +38,22 @@ use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 pub use self::case::Case;
+use self::compare::Findings;
 pub(crate) use self::function::Process;
-use self::row::{INDEX, LINES, to_item};
+pub(crate) use self::observed::Observed;
+use self::row::{FILLER, INDEX, LINES, to_item};
 pub use self::verdict::Outcome;
 use crate::lambda;
 use crate::run::in_virtual_time;
 use crate::topology::Subscriber;
-use crate::world::World;
+use crate::world::{World, lock};
 
 /// The consumer whose queue and timeout the handlers get.
 const SUBSCRIBER: Subscriber = Subscriber::Statement;
 /// How long the queue can take to drain after the last fault, in seconds.
 const MAX_RECOVERY: u64 = 2 * 3600;
+/// How much longer that can take for each event with a false condition, because its FIFO group waits for its retry.
+const MAX_RETRY_DELAY: u64 = 15 * 60;
 /// Longer than the request of a process that has crashed can be under way.
 const LATE_REQUESTS: Duration = Duration::from_secs(10);
 /// How long smaller cases are tried.
@@ -62,6 +72,8 @@ pub struct Comparison {
     pub trace: u64,
     /// What the plain loop does differently.
     pub differences: Vec<String>,
+    /// How often the run has met a known limit of the library, which is no difference.
+    pub known_limits: usize,
     /// The names of the mistakes that the library has reported.
     pub reports: Vec<&'static str>,
     /// What differences and reports mean.
@@ -84,9 +96,12 @@ impl Case {
             world.case = Some(Arc::new(self.clone()));
             world.tables = world.tables.table(LINES, ["pk", "sk"]).index(LINES, INDEX.0, INDEX.1);
             self.items.iter().for_each(|(key, item)| world.tables.put_item(key.table(), to_item(item)));
+            // One write takes most of a second's units from a full item, so no attempt would get as far as its refusal.
+            lock(&world.write_units).never_throttles = self.items.values().any(|item| item.contains_key(FILLER));
             let world = Arc::new(world);
             self.deliver(&world).await;
-            let (mut differences, reports) = (compare::differences(self, &world), world.mistakes.names());
+            let Findings { mut differences, known_limits } = compare::findings(self, &world);
+            let reports = world.mistakes.names();
             let has_lost_set = compare::has_lost_set(&world);
             let outcome = verdict::judge(self, !differences.is_empty(), has_lost_set, &reports);
             differences.extend(has_lost_set.then(|| "a set has become a list".to_owned()));
@@ -96,6 +111,7 @@ impl Case {
                 transactions: world.transactions_sent.load(Ordering::Relaxed),
                 trace: world.journal.trace(),
                 differences,
+                known_limits,
                 reports,
                 outcome,
             }
@@ -122,7 +138,8 @@ impl Case {
             }
             queue.send(&message.body().into(), &message.group.to_string(), &position.to_string(), message.sent_at);
         }
-        while !queue.is_empty() && world.now() / 1000 < self.plan.end() + MAX_RECOVERY {
+        let end = || self.plan.end() + MAX_RECOVERY + MAX_RETRY_DELAY * lock(&world.observed).refused().count() as u64;
+        while !queue.is_empty() && world.now() / 1000 < end() {
             sleep(Duration::from_secs(1)).await;
         }
         sleep(LATE_REQUESTS).await;

@@ -23,6 +23,15 @@ pub(super) const RATE: (&str, &str) = ("rate", "0.123456789012345678901234567891
 
 /// The attribute that is a string set.
 pub(super) const TAGS: &str = "tags";
+/// The attribute of an item that is nearly full. The loop has only `true` there.
+pub(super) const FILLER: &str = "filler";
+/// The length of the name of [`Field::Large`]. A full item has room for half of that.
+const LARGE_BYTES: usize = 8000;
+const FILLER_BYTES: usize = 400 * 1024 - LARGE_BYTES / 2;
+/// The attribute that an upsert compares.
+pub(super) const VERSION: &str = "version";
+/// Begin the names of the attributes in which the effects on one item remember their events.
+const MARKERS: [&str; 4] = ["applied_by_", "inserted_by", "content_hash", "event_"];
 /// Begins the names of attributes that no struct has as fields.
 const MEMBER: &str = "member_";
 
@@ -125,6 +134,8 @@ pub(super) enum Field {
     IsPacked,
     /// The attributes of which each event adds its own. Only a map or a flattened struct sees them.
     Members,
+    /// A number with a very long name, so that an addition can make its item too large.
+    Large,
 }
 
 impl Key {
@@ -168,7 +179,11 @@ impl Field {
 
     /// Returns the attribute that an event writes for this field.
     pub(super) fn attribute(self, event: u64) -> String {
-        if self == Self::Members { format!("{MEMBER}{event}") } else { self.name() }
+        match self {
+            Self::Members => format!("{MEMBER}{event}"),
+            Self::Large => "l".repeat(LARGE_BYTES),
+            _ => self.name(),
+        }
     }
 }
 
@@ -206,7 +221,7 @@ impl Row {
             Field::Events => json!(self.events),
             Field::Tally => json!(self.tally),
             Field::Tags => json!(self.tags),
-            Field::Members => json!(self.measure(field)),
+            Field::Members | Field::Large => json!(self.measure(field)),
             Field::IsPaid => json!(self.is_paid),
             Field::IsPacked => json!(self.is_packed),
         }
@@ -226,6 +241,7 @@ impl Row {
             Field::Tally => self.tally.values().sum(),
             Field::Tags => self.tags.iter().flat_map(|tag| tag.bytes()).map(i64::from).sum(),
             Field::Members => self.as_read.keys().filter(|name| name.starts_with(MEMBER)).count() as i64,
+            Field::Large => 0,
             Field::IsPaid => self.is_paid.into(),
             Field::IsPacked => self.is_packed.into(),
         }
@@ -259,7 +275,7 @@ impl Row {
                 }
                 self.tags.insert(format!("tag {}", event % 5));
             }
-            Field::Members => {}
+            Field::Members | Field::Large => {}
             Field::IsPaid => self.is_paid = is_odd,
             Field::IsPacked => self.is_packed = is_odd,
         }
@@ -299,6 +315,7 @@ pub(super) fn to_item(attributes: &Attributes) -> Item {
 pub(super) fn to_attribute(name: &str, value: &Value) -> AttributeValue {
     match value {
         _ if name == RATE.0 => AttributeValue::N(RATE.1.to_owned()),
+        _ if name == FILLER => AttributeValue::B(vec![0; FILLER_BYTES].into()),
         _ if name == TAGS => AttributeValue::Ss(convert(value)),
         Value::Null => AttributeValue::Null(true),
         Value::Bool(value) => AttributeValue::Bool(*value),
@@ -310,13 +327,15 @@ pub(super) fn to_attribute(name: &str, value: &Value) -> AttributeValue {
 }
 
 pub(super) fn from_item(item: &Item) -> Attributes {
-    item.iter().map(|(name, value)| (name.clone(), from_attribute(value))).collect()
+    let own = item.iter().filter(|(name, _)| !MARKERS.iter().any(|marker| name.starts_with(marker)));
+    own.map(|(name, value)| (name.clone(), from_attribute(value))).collect()
 }
 
 fn from_attribute(value: &AttributeValue) -> Value {
     match value {
         AttributeValue::Null(_) => Value::Null,
         AttributeValue::Bool(value) => json!(value),
+        AttributeValue::B(_filler) => json!(true),
         AttributeValue::N(text) => number(text.parse().unwrap()),
         AttributeValue::S(text) => json!(text),
         AttributeValue::Ss(texts) => json!(BTreeSet::from_iter(texts)),

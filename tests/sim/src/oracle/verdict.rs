@@ -1,15 +1,17 @@
 //! Decides whether a run is right, or wrong with the report that its author needs.
 
 use super::case::Case;
-use super::handler::{Branch, Shape, Step, Write};
+use super::handler::{Branch, Condition, Shape, Step, Write};
 use super::row::Field;
 
+const COMPARES_MISSING: &str = "compares-missing-attribute";
 const GUARD_DROPPED: &str = "guard-dropped";
 const GUARD_KEEPS_FAILING: &str = "guard-keeps-failing";
 const NEW_ATTRIBUTE: &str = "unguarded-new-attribute";
 const PUT_CHANGES_TYPE: &str = "put-changes-type";
 const PUT_ERASES: &str = "put-erases-attribute";
 const UNGUARDED_PUT: &str = "unguarded-put";
+const UPSERT_DIFFERS: &str = "upsert-attributes-differ";
 
 /// How a run compares with the plain loop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,6 +86,8 @@ fn mistakes(case: &Case, step: &Step) -> Vec<Mistake> {
     let lacks_fields = step.read.is_some_and(|read| read.shape == Shape::Row) && (has_members || case.has_wide_items);
     let sees_all = step.read.is_some_and(|read| read.shape.sees_all());
     let is_unguarded = step.read.is_some_and(|read| !read.method.guards() || !case.has_guards);
+    let orders =
+        step.conditions.iter().any(|condition| matches!(condition, Condition::Below(..) | Condition::AtLeast(..)));
     // Name, whether the step makes the mistake, and whether it can then overwrite the change of another handler.
     let all = [
         (NEW_ATTRIBUTE, puts_back || puts && sees_all, puts_back),
@@ -93,6 +97,9 @@ fn mistakes(case: &Case, step: &Step) -> Vec<Mistake> {
         (UNGUARDED_PUT, puts && is_unguarded, !case.has_parents),
         (GUARD_DROPPED, sees_all && case.has_wide_items, true),
         (GUARD_KEEPS_FAILING, !step.pause.is_zero(), false),
+        (COMPARES_MISSING, orders, false),
+        // The step can remove the attribute of the upserts.
+        (UPSERT_DIFFERS, case.has_conditions && has(|write| matches!(write, Write::Edit(_))), false),
     ];
     let made = all.into_iter().filter(|(_, is_made, _)| *is_made);
     made.map(|(name, _, breaks_guard)| Mistake { name, breaks_guard }).collect()
