@@ -32,7 +32,7 @@ pub(crate) struct PendingCommit {
     pub(super) event: Option<u64>,
     /// How many of the actions after the inbox key are the handler's writes.
     pub(super) writes: usize,
-    /// With how many commits it can share a transaction, including itself. Effects have no limit until `explain` sets one.
+    /// With how many commits it can share a transaction, including itself. Effects have no limit until a transaction fails.
     pub(super) max_group: usize,
     /// Whether DynamoDB has found no fault with those of its actions that do not fold.
     pub(super) is_checked: bool,

@@ -12,6 +12,8 @@ use crate::dynamodb::pace::{Lane, Pace};
 const MAX_RERUNS: usize = 24;
 /// The last of these are kept for its own turn, because a run beside others can be in vain without any other process.
 const MAX_EARLY_RERUNS: usize = 16;
+/// After so many futile transactions, a leader goes alone. One is usual, because a group first needs a copy of its item.
+const MAX_FUTILE: usize = 2;
 
 #[derive(Default)]
 pub(super) struct Member {
@@ -41,6 +43,8 @@ pub(super) struct Member {
     /// How often the planner has run its handler again.
     pub(super) reruns: usize,
     pub(super) losses: Losses,
+    /// How many futile transactions it has led since another process was last in its way.
+    pub(super) futile: usize,
 }
 
 /// The module `planner` has the diagram.
@@ -127,6 +131,10 @@ impl Member {
         } else {
             Risk::Low
         }
+    }
+
+    pub(super) fn must_go_alone(&self) -> bool {
+        self.futile >= MAX_FUTILE
     }
 
     pub(super) fn can_run_again(&self) -> bool {

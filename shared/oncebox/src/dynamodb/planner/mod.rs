@@ -25,6 +25,7 @@
 //! | net write | The one action that replaces all writes of a group to one item. |
 //! | guard | The condition that what a handler has read is unchanged. |
 //! | floor | The limit that `leaving_at_least` gives an addition. A subtraction is an addition too. |
+//! | futile | A transaction that has failed without ending any member, although no other process was in its way. |
 //! | probe | A write that is meant to fail, so that DynamoDB returns the item. |
 //!
 //! A member has *lost* if another process has made its guard false. It is *refused* if its own condition is false. Its handler is
@@ -55,6 +56,11 @@
 //! * A member gets an error only if it would have got the same one alone. Otherwise it goes again.
 //! * Two deliveries of an event never share a transaction, and the events of a message commit in their order.
 //! * While the outcome of a transaction is unknown, every attempt has the same actions and the same token.
+//!
+//! Two more say that the planner also ends, and refuses only what it must. The oracle of `make sim` checks them.
+//!
+//! * Every batch ends. A leader goes alone after two futile transactions, whatever the other rules do. A conflict or a lost guard
+//!   resets that count, so that busy items keep folding.
 //!
 //! All other rules only decide how fast the events commit, and who waits. `make sim LOAD=1` measures those.
 //!

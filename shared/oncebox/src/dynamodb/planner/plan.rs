@@ -194,7 +194,7 @@ impl Planner {
             return self.send(id, Group::alone(id, commit), pace, now);
         }
         // Conditions can fold only on a copy. A probe returns one, without the permission to read.
-        // Its response replaces the returned copies of all the commit's items, so probes for some of them would never end.
+        // It fetches the items of a commit only if none has a copy, because a missing item is never returned.
         let mut needed =
             commit.intents.iter().filter(|intent| intent.needs_probe()).filter_map(|intent| intent.item.as_ref());
         let has_copy = needed.any(|item| self.returned.contains_key(item));

@@ -78,8 +78,18 @@ impl Planner {
             pace.put(lost.iter().any(is_puts), now);
         }
         self.update_lanes(&group, ending, &held, &lost);
-        self.returned.retain(|item, _| !held.contains(&Lane::of(item)));
+        // A rejected transaction has changed nothing, so the copies of its other items stay. A transfer needs
+        // both of its accounts, and each failure may return only one.
+        if ending != Ending::Rejected {
+            self.returned.retain(|item, _| !held.contains(&Lane::of(item)));
+        }
         self.returned.extend(returned);
+        if ending == Ending::Conflict || !lost.is_empty() {
+            // A busy item is where folding matters most.
+            self.members.entry(leader).and_modify(|member| member.futile = 0);
+        } else if results.iter().all(Option::is_none) {
+            self.count_futile(&mut group);
+        }
 
         // A handler that runs again after its own false condition keeps its lanes, so that its neighbours cannot change its items.
         if !matches!(results.as_slice(), [Some(Err(error))] if error.is_definite()) {
@@ -92,6 +102,16 @@ impl Planner {
             }
         }
         ending != Ending::Conflict && !lost.is_empty()
+    }
+
+    /// Lets the leader of a futile transaction go alone if it has led too many. DynamoDB then decides its own actions.
+    fn count_futile(&mut self, group: &mut Group) {
+        let Some(GroupMember { id, commit, .. }) = group.members.first_mut() else { return };
+        let Some(leader) = self.members.get_mut(id) else { return };
+        leader.futile += 1;
+        if leader.must_go_alone() {
+            commit.max_group = 1;
+        }
     }
 
     /// Notes which items have changed, so that the runs that have read them count as outdated.
