@@ -188,6 +188,14 @@ impl Planner {
         let is_overloaded = lanes.iter().any(|lane| self.lanes.get(*lane).is_overloaded);
         let has_waited = self.members.get(&leader).is_some_and(|member| member.delay != Delay::None);
         let is_delayed = has_waited || !group.nets.is_empty();
-        self.orders.push(Order::Send(ClosedGroup { leader, group, is_busy, is_overloaded, is_delayed }));
+        self.tick += 1;
+        self.orders.push(Order::Send(ClosedGroup {
+            leader,
+            group,
+            is_busy,
+            is_overloaded,
+            is_delayed,
+            sent: self.tick,
+        }));
     }
 }

@@ -8,7 +8,8 @@ use crate::dynamodb::pace::Lane;
 
 /// Identifies a member. Earlier events have lower ids.
 pub(super) type Id = usize;
-/// Counts the changes that the invocation knows of, to tell whether a run began before one. It also identifies groups.
+/// Counts the requests and changes that the invocation knows of, to tell whether a run began or ended before one. It also
+/// identifies groups.
 pub(super) type Tick = u64;
 
 #[derive(Default)]
@@ -21,6 +22,8 @@ pub(super) struct LaneState {
     pub(super) changed: Tick,
     /// When this invocation has last written its item, or may have.
     pub(super) written: Tick,
+    /// When the transaction was sent that has last returned its item.
+    pub(super) asked: Tick,
     /// When a member first had to wait for it.
     pub(super) busy_since: Option<Instant>,
     /// Whether it has just refused every attempt of a transaction.

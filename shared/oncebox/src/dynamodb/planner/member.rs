@@ -24,6 +24,8 @@ pub(super) struct Member {
     pub(super) commit: Option<Box<PendingCommit>>,
     /// When its last run began.
     pub(super) began: Tick,
+    /// When its last run returned its commit.
+    pub(super) submitted: Tick,
     pub(super) basis: Basis,
     /// When its last attempt for a busy item can start.
     pub(super) last_attempt: Option<Instant>,

@@ -59,6 +59,8 @@
 //!
 //! Two more say that the planner also ends, and refuses only what it must. The oracle of `make sim` checks them.
 //!
+//! * A refusal is true: the member's own condition was false at some moment after its handler had returned. So a returned copy
+//!   refuses a leader only if the transaction that returned it was sent after that. Otherwise DynamoDB decides.
 //! * Every batch ends. A leader goes alone after two futile transactions, whatever the other rules do. A conflict or a lost guard
 //!   resets that count, so that busy items keep folding.
 //!

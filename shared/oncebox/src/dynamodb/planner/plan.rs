@@ -183,6 +183,13 @@ impl Planner {
         }
     }
 
+    /// Returns whether one of a commit's items was asked for before its handler returned. That copy can lack a write that the
+    /// handler has seen or waited for, such as that of an earlier event of its FIFO group.
+    fn has_older_copy(&self, member: &Member, commit: &PendingCommit) -> bool {
+        let mut items = commit.intents.iter().filter_map(|intent| intent.item.as_ref());
+        items.any(|item| self.returned.contains_key(item) && self.lanes.get(Lane::of(item)).asked <= member.submitted)
+    }
+
     /// Sends the commit of a leader, or starts a group if others may join it.
     fn open_group(&mut self, id: Id, mut commit: Box<PendingCommit>, pace: &Pace, now: Instant) {
         let Some(member) = self.members.get(&id) else { return };
@@ -206,7 +213,10 @@ impl Planner {
             }
         }
         match Group::default().fit(&commit, member.was_refused, &self.returned) {
-            // DynamoDB has just returned the item on which its condition is false, so a transaction would show nothing new.
+            Ok(admission) if !admission.refused.is_empty() && self.has_older_copy(member, &commit) => {
+                self.send(id, Group::alone(id, commit), pace, now);
+            }
+            // Its condition was false after its handler had returned, so a transaction would show nothing new.
             Ok(admission) if !admission.refused.is_empty() => {
                 self.release(id);
                 self.finish(id, &commit, after_commit(&commit, &admission.refused), pace, now);

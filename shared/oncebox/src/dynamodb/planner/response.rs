@@ -42,7 +42,7 @@ impl Planner {
     /// Takes the response to a transaction. Returns whether a guard was false.
     pub(super) fn sent(
         &mut self,
-        ClosedGroup { leader, mut group, .. }: ClosedGroup,
+        ClosedGroup { leader, mut group, sent, .. }: ClosedGroup,
         response: Result<(), Failure>,
         pace: &mut Pace,
         now: Instant,
@@ -83,6 +83,7 @@ impl Planner {
         if ending != Ending::Rejected {
             self.returned.retain(|item, _| !held.contains(&Lane::of(item)));
         }
+        returned.keys().for_each(|item| self.lanes.get_mut(Lane::of(item)).asked = sent);
         self.returned.extend(returned);
         if ending == Ending::Conflict || !lost.is_empty() {
             // A busy item is where folding matters most.

@@ -76,6 +76,7 @@ pub(super) struct ClosedGroup {
     pub(super) is_overloaded: bool,
     /// Whether other events can have committed since its members built their actions.
     pub(super) is_delayed: bool,
+    pub(super) sent: Tick,
 }
 
 /// A message with several events.
@@ -141,7 +142,7 @@ impl Planner {
         // A member holds no lane while it waits for another one, so no two members wait for each other.
         let keeps_turn = !commit.lanes.is_empty() && commit.lanes.iter().all(|lane| member.held.contains(lane));
         (member.state, member.commit, member.began) = (State::Waiting, Some(commit), began);
-        (member.last_attempt, member.has_paused) = (Some(last_attempt), false);
+        (member.submitted, member.last_attempt, member.has_paused) = (self.tick, Some(last_attempt), false);
         if !keeps_turn {
             self.release(id);
         }
