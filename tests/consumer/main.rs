@@ -61,6 +61,7 @@ mod stored_values;
 mod system;
 mod traces;
 mod transactions;
+mod true_refusals;
 mod typed_writes;
 mod undated;
 mod unhandled;

@@ -130,6 +130,10 @@ impl Explanation {
 
     /// Reviews the failures of a member's own actions.
     fn review(&mut self, commit: &mut PendingCommit, reasons: &mut [CancelReason]) -> Review {
+        // An invalid write outranks a false condition, and no copy can show that an item would become too large.
+        if reasons.iter().any(|reason| reason.code == CancelCode::ValidationError) {
+            commit.max_group = 1;
+        }
         let review = |((intent, action), reason): ((&mut Intent, &mut TransactWriteItem), &mut CancelReason)| {
             if let Some(item) = intent.item.as_ref().filter(|_| intent.can_fold())
                 && reason.code == CancelCode::ConditionalCheckFailed

@@ -3,7 +3,8 @@
 //! Two failures are not the user's. A false guard means that the handler must run again. And DynamoDB cannot add to `NULL`,
 //! which is how `None` is stored, so such an addition is sent again as a `SET`, on the condition that the attribute is still
 //! `NULL`. DynamoDB does not say why an action is invalid, so a *probe* fetches the item first: the same write, on the
-//! condition that the item does not exist.
+//! condition that the item does not exist. The write then goes once more in any case, because another writer can have replaced
+//! the `NULL` since.
 //!
 //! In a similar way, DynamoDB cannot order a decimal that is stored as a string. The condition is then false and returns the
 //! item. If the comparison is true for its string, the write is sent again, on the condition that the string is unchanged.
@@ -49,10 +50,13 @@ pub(crate) struct Typed {
     probe: Probe,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Probe {
     NotSent,
-    /// With the failure that it is meant to explain.
-    Next(Option<CancelReason>),
+    /// The action is a probe, which fetches a copy on which conditions can fold.
+    ForCopy,
+    /// The action is a probe, which shows why an addition was invalid.
+    ForCause,
     Sent,
 }
 
@@ -97,7 +101,7 @@ impl Intent {
 
     /// Turns `action` into a probe, and returns whether that was possible.
     pub(crate) fn probe(&mut self, action: &mut TransactWriteItem) -> bool {
-        self.typed.iter_mut().for_each(|typed| typed.probe = Probe::Next(None));
+        self.typed.iter_mut().for_each(|typed| typed.probe = Probe::ForCopy);
         self.rebuild(action) == Review::Resend
     }
 
@@ -160,8 +164,8 @@ impl Intent {
             self.orderings.check(address.table, reason.item.as_ref());
         }
         let Some(typed) = &mut self.typed else { return Review::Final };
-        if reason.code == CancelCode::ValidationError && matches!(typed.probe, Probe::NotSent) && typed.adds() {
-            typed.probe = Probe::Next(Some(reason.clone()));
+        if reason.code == CancelCode::ValidationError && typed.probe == Probe::NotSent && typed.adds() {
+            typed.probe = Probe::ForCause;
             return self.rebuild(action);
         }
         if !is_false {
@@ -172,15 +176,11 @@ impl Intent {
             return Review::Final;
         }
         let has_news = typed.note_nulls(reason.item.as_ref()) | typed.note_decimals(reason.item.as_ref());
-        // A probe ends only with its action. After a final reason, another action or member can still cause a repeat.
-        match &typed.probe {
-            _ if has_news => {}
-            Probe::Next(Some(invalid)) if reason.item.is_some() => {
-                *reason = invalid.clone();
-                return Review::Final;
-            }
-            Probe::Next(None) if reason.item.is_some() => {}
-            _ => return Review::Final,
+        // The failure of a probe is the user's only if the item is missing. The action then stays a probe, because another
+        // action or member can still cause a repeat.
+        let has_probed = typed.is_probe() && reason.item.is_some();
+        if !has_news && !has_probed {
+            return Review::Final;
         }
         typed.end_probe();
         self.rebuild(action)
@@ -226,7 +226,7 @@ impl Typed {
     /// Returns the action without its guard, or the mistake that prevents it.
     fn action(&self) -> Result<Box<TransactWriteItem>, String> {
         let mut parts = self.parts.clone();
-        let is_probe = matches!(self.probe, Probe::Next(_));
+        let is_probe = self.is_probe();
         let mut assumed = Guard { exists: is_probe.then_some(false), ..Guard::new(&self.table.partition_key) };
         let mut has_floor = false;
         for (name, edit) in parts.edits_mut() {
@@ -272,7 +272,7 @@ impl Typed {
 
     /// Explains the failure of the write, if it adds to an attribute of `item` that is neither a number nor `NULL`.
     fn addition_to_other_type(&self, item: &Item) -> Option<String> {
-        let was_invalid = matches!(self.probe, Probe::Next(Some(_)));
+        let was_invalid = self.probe == Probe::ForCause;
         self.parts.edits().iter().find_map(|(name, edit)| {
             // A floor is false for any other type, so DynamoDB does not get to the addition.
             let is_cause = matches!(edit, Edit::Add { floor, .. } if was_invalid || floor.is_some());
@@ -298,8 +298,12 @@ impl Typed {
         std::mem::replace(&mut self.nulls, nulls) != self.nulls
     }
 
+    fn is_probe(&self) -> bool {
+        matches!(self.probe, Probe::ForCopy | Probe::ForCause)
+    }
+
     fn end_probe(&mut self) {
-        if matches!(self.probe, Probe::Next(_)) {
+        if self.is_probe() {
             self.probe = Probe::Sent;
         }
     }

@@ -1,0 +1,234 @@
+//! No event is refused without cause, and a batch with refused events ends in its first delivery.
+
+use std::time::Duration;
+
+use aws_sdk_dynamodb::types::Put;
+use fastrand::Rng;
+use oncebox::consumer::{Builder, Consumer};
+use oncebox::dynamodb::CancelCode::{None as Passed, TransactionConflict};
+use oncebox::dynamodb::{Item, Write, to_item};
+use oncebox::effect::OnConditionFailed::Stale;
+use oncebox::effect::{Change, Insert};
+use oncebox::event::Envelope;
+use oncebox::prelude::*;
+use oncebox_testing::{Fault, MemoryStore, Operation, PausedClock, ScriptedStore, SqsBatch, database, number};
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+/// Requests take no time unless a test says so, and only throttling would end an endless batch.
+const MAX_TRANSACTIONS: usize = 50;
+
+/// The payer, the payee and the cents.
+type Transfer = (char, char, i64);
+
+struct Bank {
+    memory: MemoryStore,
+    store: ScriptedStore,
+}
+
+impl Bank {
+    fn with(balances: &[(char, Value)]) -> Self {
+        let memory = MemoryStore::new().table("accounts", ["id"]);
+        balances.iter().for_each(|(id, cents)| memory.put_value("accounts", json!({"id": id, "cents": cents})));
+        Self { store: ScriptedStore::new(memory.clone()), memory }
+    }
+
+    /// Lets every transaction take 15 ms.
+    fn slow(self) -> Self {
+        for _ in 0..MAX_TRANSACTIONS {
+            self.store.before(Operation::Transact, || sleep(Duration::from_millis(15)));
+            self.store.on(Operation::Transact, Fault::Pass);
+        }
+        self
+    }
+
+    fn consumer(&self) -> Builder {
+        Consumer::new("bank", database(self.store.clone())).inbox("inbox")
+    }
+
+    async fn verdicts(&self, consumer: Builder, batch: SqsBatch) -> Vec<&'static str> {
+        (0..MAX_TRANSACTIONS).for_each(|_| _ = self.store.on(Operation::Transact, Fault::Pass));
+        self.store.always(Operation::Transact, Fault::Throttled);
+        let deadline = PausedClock::start().deadline_in(5000);
+        let results = consumer.build().unwrap().process(&batch.to_json(), deadline).await.unwrap();
+        results.iter().map(|result| result.verdict.name()).collect()
+    }
+
+    fn transactions(&self) -> usize {
+        self.store.calls().iter().filter(|call| call.operation == Operation::Transact).count()
+    }
+
+    fn cents(&self, id: char) -> i64 {
+        self.memory.value::<Value>("accounts", id).and_then(|account| account["cents"].as_i64()).unwrap_or_default()
+    }
+}
+
+fn account(id: char) -> Write {
+    Table::new("accounts", ["id"]).item(id)
+}
+
+fn debit(id: char, cents: i64) -> Effects {
+    Effects::new().apply_or(account(id).subtract("cents", cents).leaving_at_least(0), Stale)
+}
+
+async fn transfer(event: Message<Transfer>) -> Result<Effects, HandlerError> {
+    let (payer, payee, cents) = *event;
+    Ok(debit(payer, cents).apply(account(payee).add("cents", cents)))
+}
+
+fn body(id: usize, event_type: &str, data: impl Serialize) -> String {
+    Envelope::new("/bank", id.to_string(), event_type, &data).unwrap().to_json().unwrap()
+}
+
+fn batch(events: impl IntoIterator<Item = impl Serialize>) -> SqsBatch {
+    let add = |batch: SqsBatch, (id, data): (usize, _)| batch.record(&id.to_string(), &body(id, "Step", data));
+    events.into_iter().enumerate().fold(SqsBatch::standard("bank"), add)
+}
+
+#[tokio::test(start_paused = true)]
+async fn transfers_that_lack_funds_do_not_hold_up_their_batch() {
+    let bank = Bank::with(&[('A', json!(5))]);
+    let transfers = batch([('A', 'B', 1), ('A', 'B', 10), ('B', 'C', 10)]);
+    assert_eq!(
+        bank.verdicts(bank.consumer().on_type("Step", transfer), transfers).await,
+        ["applied", "stale", "stale"]
+    );
+    assert_eq!(['A', 'B', 'C'].map(|id| bank.cents(id)), [4, 1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_thousand_batches_of_random_transfers_need_at_most_four_transactions_for_each_event() {
+    const IDS: [char; 3] = ['A', 'B', 'C'];
+    for seed in 0..1000 {
+        let mut random = Rng::with_seed(seed);
+        let mut balances = IDS.map(|_| random.i64(0..20));
+        let bank = Bank::with(&Vec::from_iter(IDS.into_iter().zip(balances.map(Value::from))));
+        let transfers = [(); 10].map(|()| {
+            let payer = random.usize(..3);
+            (payer, (payer + random.usize(1..3)) % 3, random.i64(1..15))
+        });
+        let events = batch(transfers.map(|(payer, payee, cents)| (IDS[payer], IDS[payee], cents)));
+        let verdicts = bank.verdicts(bank.consumer().on_type("Step", transfer), events).await;
+
+        assert!(bank.transactions() <= 4 * transfers.len(), "seed {seed}: {} transactions", bank.transactions());
+        for ((payer, payee, cents), verdict) in transfers.into_iter().zip(verdicts) {
+            assert!(matches!(verdict, "applied" | "stale"), "seed {seed}: {verdict}");
+            if verdict == "applied" {
+                balances[payer] -= cents;
+                balances[payee] += cents;
+            }
+        }
+        assert_eq!(IDS.map(|id| bank.cents(id)), balances, "seed {seed}");
+    }
+}
+
+/// Events that have a condition on a `folding` item need a probe, which ends none of them.
+#[tokio::test(start_paused = true)]
+async fn a_conflict_does_not_keep_events_with_conditions_from_folding() {
+    let bank = Bank::with(&[('A', json!(0))]);
+    bank.store.on(Operation::Transact, Fault::Pass);
+    bank.store.on(Operation::Transact, Fault::cancelled([vec![Passed; 10], vec![TransactionConflict]].concat()));
+    let count = async |event: Message<i64>| {
+        let next = Table::new("accounts", ["id"]).folding().item('A').set("cents", *event + 1).if_eq("cents", *event);
+        Ok::<_, HandlerError>(Effects::new().apply(next))
+    };
+    assert_eq!(bank.verdicts(bank.consumer().on_type("Step", count), batch(0..10)).await, ["applied"; 10]);
+    assert_eq!((bank.cents('A'), bank.transactions()), (10, 4));
+}
+
+/// The failure of a first debit returns the empty account A. An event that waits for B keeps that copy in the planner.
+async fn step(event: Message<String>) -> Result<Effects, HandlerError> {
+    let touch = Effects::new().apply(account('B').set("seen", true));
+    Ok(match event.as_str() {
+        "debit" => debit('A', 1),
+        "late debit" => {
+            sleep(Duration::from_millis(50)).await;
+            debit('A', 1)
+        }
+        "B" => touch,
+        _ => touch.apply(account('A').add("cents", 1)),
+    })
+}
+
+const WAITING: [&str; 6] = ["B", "B", "B", "B", "B", "A and B"];
+
+async fn filled() -> Item {
+    sleep(Duration::from_millis(20)).await;
+    to_item(&json!({"id": "A", "cents": 10})).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_debit_is_not_refused_after_its_fifo_group_has_filled_the_account() {
+    let put = async |_: Message<()>| {
+        let put = Put::builder().table_name("accounts").set_item(Some(filled().await)).build()?;
+        Ok::<_, HandlerError>(Effects::new().put(put))
+    };
+    let insert = async |_: Message<()>| Ok::<_, HandlerError>(Insert::once("accounts", ["id"], filled().await));
+    let change = async |_: Message<()>| {
+        let key = filled().await.into_iter().filter(|(name, _)| name == "id").collect();
+        Ok::<_, HandlerError>(Change::once("accounts", key).add("cents", number(10)))
+    };
+    for filling in ["Put", "Insert", "Change"] {
+        let bank = Bank::with(&Vec::from_iter((filling != "Insert").then_some(('A', json!(0))))).slow();
+        let consumer = bank.consumer().remember_in_items_only().on_type("Step", step);
+        let consumer = consumer.on_type("Put", put).on_type("Insert", insert).on_type("Change", change);
+
+        let mut batch = SqsBatch::fifo("bank").record("0", &body(0, "Step", "debit")).group("first");
+        batch = batch
+            .record("1", &body(1, filling, ()))
+            .group("owner")
+            .record("2", &body(2, "Step", "debit"))
+            .group("owner");
+        for (id, step) in (3..).zip(WAITING) {
+            batch = batch.record(&id.to_string(), &body(id, "Step", step)).group(&id.to_string());
+        }
+        assert_eq!(bank.verdicts(consumer, batch).await[..3], ["stale", "applied", "applied"], "{filling}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_debit_is_not_refused_after_another_process_has_filled_the_account_during_its_handler() {
+    let bank = Bank::with(&[('A', json!(0))]).slow();
+    let verdicts =
+        bank.verdicts(bank.consumer().on_type("Step", step), batch(["debit", "late debit"].iter().chain(&WAITING)));
+    let (verdicts, ()) = tokio::join!(verdicts, async { bank.memory.put_item("accounts", filled().await) });
+    assert_eq!((&verdicts[..2], bank.cents('A')), (&["stale", "applied"][..], 10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn events_that_wait_together_for_an_empty_account_share_one_cancelled_transaction() {
+    let bank = Bank::with(&[('A', json!(0))]).slow();
+    assert_eq!(bank.verdicts(bank.consumer().on_type("Step", step), batch(["debit"; 10])).await, ["stale"; 10]);
+    assert_eq!(bank.transactions(), 1 + 10, "the inbox remembers each stale event");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_addition_to_none_commits_if_another_writer_has_just_stored_a_number() {
+    let race = || {
+        let bank = Bank::with(&[('A', Value::Null)]);
+        let other = bank.memory.clone();
+        bank.store.on(Operation::Transact, Fault::Pass);
+        bank.store
+            .before(Operation::Transact, async move || other.put_value("accounts", json!({"id": "A", "cents": 1})));
+        bank
+    };
+    let bank = race();
+    let outbox = Outbox::new(database(bank.store.clone()), "outbox", "/bank");
+    outbox.commit(Transaction::new().apply(account('A').add("cents", 1))).await.unwrap();
+    assert_eq!(bank.cents('A'), 2);
+
+    let bank = race();
+    let credit = async |_: Message<()>| Ok::<_, HandlerError>(Effects::new().apply(account('A').add("cents", 1)));
+    assert_eq!(bank.verdicts(bank.consumer().on_type("Step", credit), batch([()])).await, ["applied"]);
+    assert_eq!(bank.cents('A'), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_addition_to_a_full_item_outranks_a_false_floor() {
+    let bank = Bank::with(&[('A', json!(0))]);
+    let full = "x".repeat(400 * 1024 - "id".len() - "B".len() - "text".len());
+    bank.memory.put_value("accounts", json!({"id": "B", "text": full}));
+    let verdicts = bank.verdicts(bank.consumer().on_type("Step", transfer), batch([('A', 'B', 1)])).await;
+    assert_eq!(verdicts, ["transient"]);
+}
