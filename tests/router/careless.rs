@@ -1,10 +1,10 @@
 //! Routes that were written without a thought for repeats and races.
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{FromRequestParts, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use axum::routing::post;
+use axum::routing::{get, post};
 use oncebox::dynamodb::CancelCode;
 use oncebox::prelude::*;
 use oncebox_testing::{Fault, HttpRequest, Operation};
@@ -98,6 +98,41 @@ fn a_route_that_reads_with_the_extractor_loses_no_update() {
             .when_requested(order("k"))
             .then_status(200)
             .then_has("orders", "o-1", json!({ "quantity": 6 }));
+    }
+}
+
+/// A link that redeems a voucher is such a route.
+#[test]
+fn a_get_route_that_commits_loses_no_update() {
+    let commit_first =
+        async |commit: Commit, reads: Reads, orders| read_before(commit.key_optional(), reads, orders).await;
+    let reads_first =
+        async |reads: Reads, commit: Commit, orders| read_before(commit.key_optional(), reads, orders).await;
+    for route in [get(commit_first), get(reads_first)] {
+        with_order(Router::new().route("/redeem", route))
+            .before_commit(|memory| memory.put_value("orders", json!({ "id": "o-1", "quantity": 5 })))
+            .when_requested(HttpRequest::new("GET", "/redeem"))
+            .then_status(503)
+            .when_requested(HttpRequest::new("GET", "/redeem"))
+            .then_status(200)
+            .then_has("orders", "o-1", json!({ "quantity": 6 }));
+    }
+}
+
+/// A GET route can read a whole table. Before `Commit`, nothing shows that it will write.
+#[test]
+fn a_get_request_remembers_no_read_before_its_commit_is_extracted() {
+    let route = async |reads: Reads, State(orders): State<Table>, request: axum::extract::Request| {
+        let order = plus_one(&reads, &orders).await;
+        let commit = Commit::from_request_parts(&mut request.into_parts().0, &()).await.unwrap();
+        let set = async |_| Ok((Transaction::new().apply(orders.item("o-1").set("quantity", order.quantity)), ()));
+        commit.key_optional().run(set).await
+    };
+    for (method, status) in [("GET", 200), ("POST", 503)] {
+        with_order(Router::new().route("/redeem", get(route).post(route)))
+            .before_commit(|memory| memory.put_value("orders", json!({ "id": "o-1", "quantity": 5 })))
+            .when_requested(HttpRequest::new(method, "/redeem"))
+            .then_status(status);
     }
 }
 

@@ -72,6 +72,7 @@ impl<S: Sync> FromRequestParts<S> for Commit {
             return Err(ApiError::response(first));
         }
         *lock(&exchange.progress) = RequestProgress::Extracted;
+        exchange.reads.begin();
         Ok(Self { exchange, writer, is_key_required: true, window: None, on_error: None })
     }
 }

@@ -89,15 +89,15 @@ impl<S: Sync> FromRequestParts<S> for Caller {
 
 /// For routes that only read. What a commit depends on is read inside of [`Commit::run`](crate::Commit::run), which can decide
 /// again. If a route writes an item that it has read earlier, and the item has changed, the client gets status 503.
+///
+/// With GET and other safe methods, reads are remembered only once the route has extracted `Commit`. What a layer or an earlier
+/// extractor has read before is not guarded.
 impl<S: Sync> FromRequestParts<S> for Reads {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         let exchange = Exchange::of(parts)?;
-        let database = exchange.api.database.clone();
-        // A route that only reads can read a whole table, which is too much to remember.
-        let only_reads = parts.method.is_safe() || !exchange.api.can_commit();
-        Ok(if only_reads { Self::new(database) } else { Self::for_run(database, exchange.reads.clone()) })
+        Ok(Self::for_run(exchange.api.database.clone(), exchange.reads.clone()))
     }
 }
 

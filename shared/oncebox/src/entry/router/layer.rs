@@ -193,6 +193,8 @@ async fn respond(api: Arc<Api>, request: Request, next: Next) -> Response {
     let key = keys.map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned()).reduce(|all, key| all + "," + &key);
     let key = key.filter(|_| api.can_commit());
     let (whole, body) = if key.is_some() { buffer(body).await } else { (None, body) };
+    // A route that only reads can read a whole table, which is too much to remember. With GET, only `Commit` shows that it writes.
+    let reads = if parts.method.is_safe() || !api.can_commit() { Run::not_begun() } else { Run::default() };
     let exchange = Arc::new(Exchange {
         api,
         method: parts.method.clone(),
@@ -203,7 +205,7 @@ async fn respond(api: Arc<Api>, request: Request, next: Next) -> Response {
         identity: Mutex::default(),
         sender: sender(&parts).into(),
         progress: RequestProgress::Routed.into(),
-        reads: Run::default(),
+        reads,
         first: Mutex::default(),
     });
     parts.extensions.insert(Arc::clone(&exchange));
