@@ -313,15 +313,21 @@ fn a_function_whose_timeout_is_too_short_for_a_call_says_so() {
 #[test]
 fn a_call_without_credentials_is_not_unknown() {
     for guarantee in Guarantee::ALL {
-        let transport = ScriptedTransport::default();
-        let is_slow = Arc::new(AtomicBool::new(true));
-        let provider = provider("https://mail.test", transport.clone()).credentials(move || {
-            let is_slow = is_slow.swap(false, Ordering::SeqCst);
-            async move { if is_slow { future::pending().await } else { Ok(HeaderMap::new()) } }
-        });
-        let scenario = given_provider(guarantee, provider).when(&paid()).then_transient("credentials");
-        assert_eq!((transport.requests().len(), pending_calls(&scenario)), (0, 0));
-        scenario.retried().then_applied();
+        for failure in ["hangs", "panics", "panics in its future"] {
+            let transport = ScriptedTransport::default();
+            let is_first = Arc::new(AtomicBool::new(true));
+            let provider = provider("https://mail.test", transport.clone()).credentials(move || {
+                let failure = is_first.swap(false, Ordering::SeqCst).then_some(failure);
+                assert_ne!(failure, Some("panics"));
+                async move {
+                    assert_ne!(failure, Some("panics in its future"));
+                    if failure.is_some() { future::pending().await } else { Ok(HeaderMap::new()) }
+                }
+            });
+            let scenario = given_provider(guarantee, provider).when(&paid()).then_transient("credentials");
+            assert_eq!((transport.requests().len(), pending_calls(&scenario)), (0, 0));
+            scenario.retried().then_applied();
+        }
     }
 }
 

@@ -1,8 +1,10 @@
 //! Runs the call of one delivery: lease, request, commit. [`state`](super::state) decides whether it may.
 
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
+use futures::FutureExt;
 
 use super::operation::CallOperation;
 use super::pending::PendingCall;
@@ -13,6 +15,7 @@ use crate::dynamodb::{INBOX_ROW, Item, WriteError};
 use crate::effect::error::HandlerError;
 use crate::engine::{Committer, Delivery, Verdict, id_reused};
 use crate::inbox::{InboxKey, TransactionFailure};
+use crate::lambda::drop_panic;
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
 
@@ -299,7 +302,7 @@ impl Execution<'_> {
         self.timeout(Duration::ZERO).ok_or(Verdict::NotStarted)?;
         let database = &self.committer.database;
         let remaining = self.delivery.deadline.remaining(database.now());
-        let authorized = tokio::time::timeout(remaining / 4, sender.authorize()).await;
+        let authorized = tokio::time::timeout(remaining / 4, authorize(&mut sender)).await;
         authorized.map_err(|_| Verdict::Transient("the credentials were not available in time".to_owned()))??;
         if !lease.is_first {
             // The lifetime of the key can have passed in the meantime.
@@ -401,6 +404,14 @@ impl Execution<'_> {
             );
         }
     }
+}
+
+/// Gets the credentials. A panic counts as a temporary error here, because later it would leave a call that may have been sent.
+async fn authorize(sender: &mut impl CallSender) -> Result<(), Verdict> {
+    AssertUnwindSafe(sender.authorize()).catch_unwind().await.unwrap_or_else(|panic| {
+        drop_panic(panic);
+        Err(Verdict::Transient("the closure of the credentials panicked".to_owned()))
+    })
 }
 
 impl Lease {

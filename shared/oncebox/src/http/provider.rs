@@ -122,7 +122,7 @@ impl Provider {
     /// Sets the source of credentials, which is called before each request, and whose headers are sent but never stored
     /// or logged.
     ///
-    /// If it fails, the request is not sent, and after a temporary error it is retried.
+    /// If it fails, the request is not sent, and after a temporary error or a panic it is retried.
     #[must_use]
     pub fn credentials<F, Fut>(mut self, headers: F) -> Self
     where
