@@ -322,6 +322,46 @@ async fn a_sweep_that_continues_an_aggregate_keeps_its_order() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_continued_sweep_keeps_the_order_of_the_aggregate_before_it() {
+    for keep_days in [0, 7] {
+        let fixture = Fixture::new();
+        fixture.write("Standard", (0..300).map(|n| format!("b-{n:03}")));
+        sleep(OLD).await;
+        // This row is too young for the first sweep, whose time ends within `b`.
+        fixture.write("Fifo", ["a-1"]);
+        let sweeper = fixture.sweeper().keep_published(keep_days);
+        stop_after(&fixture, 1);
+        assert_eq!(sweeper.sweep(fixture.deadline(20)).await.unwrap().waiting, 1);
+
+        fixture.write("Fifo", ["a-2"]);
+        sleep(OLD).await;
+        assert_eq!(sweeper.sweep(fixture.deadline(20)).await.unwrap().published, 300);
+        sweeper.sweep(fixture.deadline(20)).await.unwrap();
+        assert_eq!(fixture.accepted_by(FIFO), ["a-1", "a-2"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_aggregate_does_not_starve_the_rows_before_it() {
+    // The larger aggregate is split.
+    for rows in [300, 3_000] {
+        let fixture = Fixture::new();
+        fixture.publisher.delay(Duration::from_millis(100));
+        fixture.write("Fifo", (0..rows).map(|n| format!("b-{n:04}")));
+        sleep(OLD).await;
+        // This row is too young for the first sweep, and no sweep has the time for all rows of `b`.
+        fixture.write("Fifo", ["a-1"]);
+        let sweeper = fixture.sweeper();
+        for _ in 0..3 {
+            assert!(!sweeper.sweep(fixture.deadline(4)).await.unwrap().is_complete);
+            sleep(OLD).await;
+        }
+        let (first, busy): (Vec<_>, Vec<_>) = fixture.accepted_by(FIFO).into_iter().partition(|id| id == "a-1");
+        assert!(first.len() == 1 && !busy.is_empty() && busy.is_sorted(), "{rows} rows: {first:?}, {busy:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_sweep_that_cannot_continue_is_followed_by_one_from_the_beginning() {
     let fixture = Fixture::new();
     fixture.write("None", (0..400).map(|n| format!("a{n:03}-1")));

@@ -3,7 +3,8 @@
 //! A sweep reads page after page while it publishes several chunks, so the scan sets its pace. Chunks have whole
 //! aggregates, and therefore need no order among each other. Only the parts of a very large aggregate take turns.
 //!
-//! If the time ends, the next sweep continues with the first chunk that has unsent rows.
+//! If the time ends, the next sweep continues with the first chunk that has unsent rows. Once such a sweep has read to the end
+//! of the table, the next one starts at the beginning, so that one busy aggregate cannot starve the rows before it.
 //!
 //! A sweep claims no rows. Claims would let several sweepers share the work, but they cost a write per row, and need
 //! rules for expired claims. If two sweeps overlap, they publish the same events, and consumers recognise the copies.
@@ -18,6 +19,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_sdk_dynamodb::types::AttributeValue;
 use futures::stream::{FuturesUnordered, StreamExt};
 use jiff::Timestamp;
 
@@ -65,7 +67,8 @@ pub struct Swept {
     pub other_regions: usize,
     /// Items that lack an attribute of an outbox row. They stay in the table until a person corrects or deletes them.
     pub unreadable: usize,
-    /// Whether the end of the table was reached before the deadline. Otherwise, the next sweep continues there.
+    /// Whether the sweep had the time for every row up to the end of the table. Otherwise, the next sweep continues it. If
+    /// this one has continued another and has read to the end, the next one starts at the beginning.
     pub is_complete: bool,
     /// The age of the oldest row that is still unpublished, those of other Regions included. A row that cannot be read
     /// or has no valid `created_at` counts as a year old. A sweep that continues others includes what they found.
@@ -95,8 +98,17 @@ pub(super) struct Memory {
 #[derive(Debug, Clone, Default)]
 struct Position {
     after: Option<Item>,
+    /// Whether the aggregate of `after` was split, and so continues here.
+    is_split: bool,
     /// The FIFO destinations that have not accepted every row of an aggregate that continues here.
     blocked: Blocked,
+}
+
+impl Position {
+    /// Returns the aggregate whose rows were all read before this place.
+    fn finished_aggregate(&self) -> Option<&AttributeValue> {
+        self.after.as_ref().filter(|_| !self.is_split)?.get(names::PK)
+    }
 }
 
 /// A chunk that is being published.
@@ -161,13 +173,16 @@ pub(super) async fn run(settings: &Settings, memory: &mut Memory, deadline: Dead
         running_bytes: 0,
         waits_for_aggregate: false,
     };
+    let continues_another = sweep.position.after.is_some();
     let result = sweep.publish_chunks(deadline).await;
+    let has_read_to_end = sweep.swept.is_complete;
     sweep.swept.is_complete &= sweep.cut_short.is_none();
     sweep.log_errors();
     sweep.emit_metrics();
     let next = sweep.cut_short.map_or(sweep.position, |job| job.start);
     // If nothing was handled, the next sweep starts at the beginning, because the key may be the reason.
-    if !sweep.swept.is_complete && sweep.started > 0 && next.after.is_some() {
+    let starts_over = sweep.started == 0 || continues_another && has_read_to_end;
+    if !sweep.swept.is_complete && !starts_over && next.after.is_some() {
         (memory.start, memory.backlog_age) = (next, sweep.swept.backlog_age);
     }
     result.map(|()| sweep.swept)
@@ -184,6 +199,8 @@ impl Sweep<'_> {
         let now = table.database.now();
         let reading_time = deadline.minus(LAST_CHUNK_TIME).max(deadline.halfway(now)).remaining(now);
         let mut chunks = pin!(chunks(self.position.after.clone(), read).take_until(tokio::time::sleep(reading_time)));
+        // Its new rows wait for the next pass, because they would overtake those that the last sweep has left.
+        let passed = self.position.finished_aggregate().cloned();
         let mut running = FuturesUnordered::new();
         let mut result = Ok(());
         loop {
@@ -191,7 +208,8 @@ impl Sweep<'_> {
                 biased;
                 Some(finished) = running.next() => self.finish(finished),
                 Some(chunk) = chunks.next(), if self.has_room() => match chunk {
-                    Ok(chunk) => {
+                    Ok(mut chunk) => {
+                        chunk.items.retain(|item| item.get(names::PK) != passed.as_ref());
                         if let Some((job, rows)) = self.start(chunk, deadline) {
                             running.push(job.publish(rows, self.settings, self.health));
                         }
@@ -224,7 +242,10 @@ impl Sweep<'_> {
         let blocked = if chunk.is_split { self.position.blocked.clone() } else { HashSet::new() };
         let job = Job {
             number: self.started,
-            start: std::mem::replace(&mut self.position, Position { after: chunk.end, blocked }),
+            start: std::mem::replace(
+                &mut self.position,
+                Position { after: chunk.end, is_split: chunk.is_split, blocked },
+            ),
             bytes: rows.iter().map(|row| row.body.len()).sum(),
             // A slow destination must leave time for the next chunk.
             deadline: if chunk.is_last { deadline } else { deadline.halfway(now) },
