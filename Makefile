@@ -60,6 +60,7 @@ SIMULATIONS := oncebox-sim oncebox-explore
 # Parts of the names of the slowest tests, which `make test` and `make quick` skip.
 SLOW_TESTS := \
 	ten_times_the_events_take \
+	a_thousand_batches_of_random_transfers \
 	every_record_of_a_batch_has_its_own_verdict \
 	the_largest_batch_can_have_no_bodies \
 	a_body_ten_times_as_large \
@@ -383,7 +384,7 @@ check-ledger: $(if $(NO_BUILD),,build) infra/cdk/node_modules/.package-lock.json
 	PYTHONPATH=infra/local .local/emulator/bin/python tests/install/ledger_test.py $(addprefix -k ,$(STEP))
 
 .PHONY: sim
-sim: ## simulate whole systems with faults: MINUTES=2, SEED=42, SEEDS=50, CALM=1, SERIAL=1, MUTANT=list, OUTAGES=1, LOAD=1
+sim: ## simulate whole systems with faults: MINUTES=2, SEED=42, SEEDS=50, CALM=1, SERIAL=1|conditions, MUTANT=list, OUTAGES=1, LOAD=1
 	@# With an example among the targets, the dependencies keep the features of `make build` and are not compiled again.
 	@cargo build --quiet --workspace --bin sim --example provider $(FEATURES) --config tests/sim/optimised.toml
 	@"$(PROGRAMS)/sim"

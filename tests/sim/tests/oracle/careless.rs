@@ -1,18 +1,10 @@
 //! Handlers that rely on more than their guards have the result of the plain loop, or their mistake is reported.
 
-use oncebox_sim::{Capacity, Case, Comparison, Outcome};
+use oncebox_sim::{Capacity, Case, Outcome};
+
+use crate::passes;
 
 const ONE_BATCH: Capacity = Capacity { instances: 1, batch_size: 10 };
-
-#[track_caller]
-fn passes(case: &Case) -> Comparison {
-    let comparison = case.run();
-    if comparison.outcome.is_failure() {
-        let smallest = case.shrink();
-        panic!("{smallest}\n{}", smallest.run());
-    }
-    comparison
-}
 
 #[test]
 fn new_attributes_stay_in_one_batch_and_are_reported_on_several_instances() {

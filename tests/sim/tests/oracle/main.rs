@@ -21,6 +21,17 @@ fn serial(case: &Case) -> Comparison {
     comparison
 }
 
+/// Also accepts a mistake of the handlers that the library reports.
+#[track_caller]
+fn passes(case: &Case) -> Comparison {
+    let comparison = case.run();
+    if comparison.outcome.is_failure() {
+        let smallest = case.shrink();
+        panic!("{smallest}\n{}", smallest.run());
+    }
+    comparison
+}
+
 /// Checks how many events are applied and emitted, and what the oracle says about the same handlers without guards.
 #[track_caller]
 fn needs_guards(case: impl Fn(Capacity) -> Case, counts: (usize, usize), difference: &str) {
@@ -61,6 +72,20 @@ fn puts_share_a_transaction_only_in_a_folding_table() {
 fn generated_handlers_run_as_if_one_at_a_time() {
     let applied: usize = (1..=40).map(|seed| serial(&Case::draw(seed)).applied).sum();
     assert!(applied > 1000, "{applied}");
+}
+
+#[test]
+fn generated_conditions_refuse_only_what_the_loop_refuses_and_end_every_batch() {
+    let applied: usize = (1..=20).map(|seed| passes(&Case::draw_conditions(seed)).applied).sum();
+    assert!(applied > 500, "{applied}");
+}
+
+/// Version 0.1.13 fails these with an endless batch, an addition that counts as invalid, and a refusal on an outdated copy.
+#[test]
+fn the_conditions_of_rare_seeds_pass() {
+    for seed in [87, 559, 1667] {
+        passes(&Case::draw_conditions(seed));
+    }
 }
 
 #[test]
