@@ -456,11 +456,12 @@ async fn an_addition_to_none_does_not_displace_the_guard() {
         let write = accounts().item("a").set("paid", read(&reads, "a").await?.paid + 1).add("visits", 1);
         Ok::<_, oncebox::Error>((Transaction::new().apply(with_conditions(write, 147)), ()))
     };
-    let mut committed = 0;
+    let mut commits = Vec::new();
     for _ in 0..3 {
-        committed += u32::from(outbox.run(count).await.is_ok());
+        commits.push(outbox.run(count).await.is_ok());
     }
-    assert_eq!(stored(&memory), committed + 10);
+    // The first write has no room for the condition of a probe. The others read the `NULL`, and need none.
+    assert_eq!((commits, stored(&memory)), (vec![false, true, true], 2 + 10));
 }
 
 #[test]

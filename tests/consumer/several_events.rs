@@ -100,6 +100,10 @@ struct Webhook {
 
 impl Webhook {
     fn new(is_fifo: bool, failures: &[(&'static str, Fails)]) -> Self {
+        Self::with_quarantine("quarantine", is_fifo, failures)
+    }
+
+    fn with_quarantine(table: &str, is_fifo: bool, failures: &[(&'static str, Fails)]) -> Self {
         let (memory, requests, queue) = (MemoryStore::new(), Arc::default(), Arc::new(MemoryQueue::default()));
         let handler = Arc::new(Mutex::new(Handler { failures: failures.to_vec(), ..Handler::default() }));
         let shared = Arc::clone(&handler);
@@ -121,7 +125,7 @@ impl Webhook {
             Ok(message.body().split(' ').map(event).collect::<Result<Vec<_>, _>>()?)
         });
         let consumer = Consumer::new("mail", database(Slow(memory.clone(), Arc::clone(&requests))));
-        let consumer = consumer.inbox("inbox").quarantine("quarantine").queue(queue.clone()).decode(decoder);
+        let consumer = consumer.inbox("inbox").quarantine(table).queue(queue.clone()).decode(decoder);
         let consumer = consumer.on_type("Opened", handle).build().unwrap();
         Self { is_fifo, database: database(memory.clone()), memory, consumer, queue, handler, requests }
     }
@@ -254,6 +258,15 @@ async fn a_message_is_in_the_queue_or_in_quarantine() {
         webhook.handler.lock().unwrap().failures.pop();
         assert_eq!(webhook.deliver("a b", 3).await.verdict, Verdict::AlreadyQuarantined);
         assert_eq!(webhook.applied(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_stays_in_the_queue_if_its_quarantine_fails() {
+    for is_fifo in [false, true] {
+        let webhook = Webhook::with_quarantine("missing", is_fifo, &[("a", Fails::Permanently)]);
+        let result = webhook.deliver("a b", 1).await;
+        assert_eq!((result.is_retried(), result.quarantined, webhook.applied()), (true, false, 1));
     }
 }
 

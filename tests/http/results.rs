@@ -1,7 +1,7 @@
 //! What the consumer does with each result of a call.
 
 use std::io::{self, Write};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -329,6 +329,21 @@ fn a_call_without_credentials_is_not_unknown() {
             scenario.retried().then_applied();
         }
     }
+}
+
+#[test]
+fn a_retry_without_credentials_keeps_the_key_of_the_call_that_may_have_been_sent() {
+    let (transport, attempts) = (ScriptedTransport::default(), AtomicUsize::new(0));
+    transport.on_send(Response::new(500, ""));
+    let provider = provider("https://mail.test", transport.clone()).credentials(move || {
+        let is_second = attempts.fetch_add(1, Ordering::SeqCst) == 1;
+        future::ready(if is_second { Err(HandlerError::transient("no token")) } else { Ok(HeaderMap::new()) })
+    });
+    let scenario = given_provider(Guarantee::ExactlyOnce, provider).when(&paid()).then_transient("500");
+    scenario.retried().then_transient("no token").retried().then_applied();
+
+    let [first, repeat] = &transport.requests()[..] else { panic!("the call is sent twice") };
+    assert_eq!(first.headers()["idempotency-key"], repeat.headers()["idempotency-key"]);
 }
 
 /// The call cannot be undone, so the event must not cause a second one.

@@ -2,6 +2,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use oncebox::dynamodb::{Item, Page};
 use oncebox::operations::Selection;
 use oncebox::relay::PublishError;
 use oncebox_testing::{Operation, item, text};
@@ -167,6 +168,24 @@ async fn no_event_of_a_fifo_replay_overtakes_one_that_is_throttled() {
             assert_eq!(failed, ids[sent..]);
         }
     }
+}
+
+/// A replay takes at most eleven pages of an aggregate at once.
+#[tokio::test(start_paused = true)]
+async fn no_event_of_a_split_aggregate_overtakes_one_that_has_failed_in_its_first_part() {
+    let fixture = Fixture::keeping_rows();
+    fixture.write("Fifo", (1..=14).map(|n| format!("a-{n:02}")));
+    fixture.deliver().await;
+    let rows = &fixture.memory.items("outbox");
+    let one_row = |start: Option<Item>| async move {
+        let next = start.map_or(0, |key| rows.iter().position(|row| row["sk"] == key["sk"]).unwrap() + 1);
+        let key = ["pk", "sk"].map(|name| (name.to_owned(), rows[next][name].clone())).into();
+        Ok(Page { items: vec![rows[next].clone()], next: (next + 1 < rows.len()).then_some(key) })
+    };
+
+    fixture.throttle("a-03", 1_000);
+    fixture.replay().rows_from(one_row, &Selection::default(), None, Duration::from_secs(600)).await.unwrap();
+    assert_eq!(fixture.accepted_by(FIFO)[rows.len()..], ["a-01", "a-02"]);
 }
 
 /// The table has `a-10` before `a-2`, and two pages.

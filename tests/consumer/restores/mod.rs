@@ -427,3 +427,26 @@ fn the_span_is_read_as_people_write_it() {
         assert!(error.contains("RESTORE_SPAN") && error.contains(remedy), "{error}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_span_of_the_settings_lets_a_consumer_redo_a_lost_event() {
+    let mut shop = Shop::new();
+    let backup = shop.backup().await;
+    shop.send("Book", "1").await;
+    shop.restore(&backup).await;
+
+    // Without this span, the shop's builder sets none.
+    let (from, until) = shop.spans.remove(0);
+    let mut reader = Reader::new(move |name| match name {
+        "RESTORE_SPAN" => Some(format!("{from}/{until}")),
+        "INBOX_TABLE" => Some("inbox".to_owned()),
+        "QUARANTINE_TABLE" => Some("quarantine".to_owned()),
+        _ => None,
+    });
+    let consumer = shop.builder("shop").config(&Config::read(&mut reader)).build().unwrap();
+    consumer
+        .process(&SqsBatch::standard("shop").record("m-1", &shop.kept[0]).to_json(), shop.deadline())
+        .await
+        .unwrap();
+    assert_eq!(shop.n("booked"), 1);
+}

@@ -6,7 +6,7 @@ use oncebox::restore::{Doubt, Wait};
 use oncebox_testing::{SqsBatch, text};
 use serde_json::{Value, json};
 
-use super::counter::{body, redo, restore_same, sell, send, shop, step};
+use super::counter::{body, race, redo, restore_same, sell, send, shop, step};
 use super::shop::{event, wait};
 use super::{done, lost, waiting};
 
@@ -235,4 +235,12 @@ async fn the_write_that_a_reader_lacks_passes_the_events_behind_that_reader() {
     }
     shop.shift_receipt("0", 3);
     assert_eq!(restore_same(&mut shop, &backup).await, []);
+}
+
+/// All steps but `scale` only read the stock, and their receipts have another order than their commits.
+#[tokio::test(start_paused = true)]
+async fn a_reader_passes_a_concurrent_reader_to_find_its_first_value() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(2, "copy 6", 7), (0, "scale 4", -6), (0, "copy 12", 20), (0, "confirm 12", -15)]).await;
+    restore_same(&mut shop, &backup).await;
 }

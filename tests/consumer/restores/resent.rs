@@ -2,8 +2,9 @@
 
 use oncebox::inbox::{InboxLayout, InboxTable};
 use oncebox::restore::{Spans, UnmatchedRows};
+use serde_json::json;
 
-use super::shop::{Shop, TIMEOUT};
+use super::shop::{Shop, TIMEOUT, event};
 
 /// Returns the key, the type and the aggregate of each event that was redone without a kept message.
 async fn listed(shop: &Shop) -> Vec<[String; 3]> {
@@ -32,6 +33,20 @@ async fn a_webhook_that_is_sent_again_after_the_redo_of_later_events_is_listed()
         assert_eq!((shop.deliver(&webhook, 1).await, shop.n("last")), ("applied", 1));
         assert_eq!(listed(&shop).await, [["/test#1", "Set", "Order#Set"]]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upsert_that_has_become_stale_before_it_is_sent_again_is_listed() {
+    let mut shop = Shop::new();
+    let backup = shop.backup().await;
+    shop.send_body(event("Project", "1", json!({"item": "view", "attribute": "n"}))).await;
+    let webhook = shop.kept.remove(0);
+    shop.send_body(event("Project", "2", json!({"item": "view", "attribute": "other"}))).await;
+    shop.restore(&backup).await;
+
+    assert_eq!((shop.redo().await, shop.deliver(&webhook, 1).await), (vec![], "stale"));
+    assert!(!shop.memory.item("data", ["view"]).unwrap().contains_key("n"), "its attribute stays lost");
+    assert_eq!(listed(&shop).await, [["/test#1", "Project", "Order#Project"]]);
 }
 
 #[tokio::test(start_paused = true)]

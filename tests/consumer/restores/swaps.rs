@@ -1,9 +1,12 @@
 //! When a reader may write an item after a rival has passed it.
 
+use std::time::Duration;
+
 use oncebox::restore::Wait;
 use oncebox_testing::text;
 
 use super::counter::{race, restore_same, shop};
+use super::shop::wait;
 use super::{accept, waiting};
 
 #[tokio::test(start_paused = true)]
@@ -92,4 +95,33 @@ async fn accepted_events_with_random_data_keep_their_order_with_an_assignment() 
     shop.restore(&backup).await;
     assert!(shop.find().await.run(&shop, |event| (event.answer.id != "1").then(accept)).await.unwrap().is_empty());
     assert_eq!(shop.n("stock"), 0);
+}
+
+/// The receipt of `invoice` is earlier than those of the three steps before it.
+#[tokio::test(start_paused = true)]
+async fn a_swapped_event_does_not_undo_a_later_step_of_its_aggregate() {
+    let (mut shop, backup) = shop().await;
+    let first = [(0, "book 8", 15), (0, "scale 2", 16), (2, "confirm 11", 17)];
+    let then = [(0, "invoice 11", -9), (2, "set 5", 18), (2, "book 7", 8)];
+    race(&mut shop, &[first, then].concat()).await;
+    let before = shop.memory.items("data");
+    shop.restore(&backup).await;
+
+    // `confirm` waits, because `book` has written the order since.
+    assert_eq!((shop.redo().await, shop.memory.items("data")), (waiting([("2", Some(Wait::Differs))]), before));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subtraction_is_not_redone_after_the_assignment_that_followed_it() {
+    let (mut shop, backup) = shop().await;
+    race(&mut shop, &[(1, "take 10", 0)]).await;
+    wait(Duration::from_millis(400)).await;
+    race(&mut shop, &[(0, "set 3", 0)]).await;
+    shop.restore(&backup).await;
+
+    // The queue delivers the assignment again before the operator's command runs.
+    assert_eq!(shop.deliver(&shop.kept[1], 1).await, "applied");
+    wait(Duration::from_secs(1)).await;
+    shop.redo().await;
+    assert_eq!(shop.n("stock"), 3);
 }

@@ -84,6 +84,18 @@ async fn any_copy_from_event_bridge_redoes_its_event() {
     }
 }
 
+/// A redelivery looks into the inbox first, where the copy's own row points to the lost one.
+#[tokio::test(start_paused = true)]
+async fn a_redelivered_copy_from_event_bridge_redoes_its_lost_event() {
+    let mut shop = shop_of_uploads(true);
+    let backup = shop.backup().await;
+    assert_eq!([shop.send_body(upload("b-1")).await, shop.send_body(upload("b-2")).await], ["applied", "duplicate"]);
+    shop.restore(&backup).await;
+
+    shop.deliver(&upload("b-2"), 2).await;
+    assert_eq!((shop.redo().await, shop.n("stock")), (vec![], 1));
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_rows_that_copies_have_left_without_receipts_do_not_stay_lost() {
     let mut shop = shop_of_uploads(true);

@@ -82,6 +82,16 @@ async fn an_operator_changes_only_the_scheduling_that_was_read() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_failed_cancel_does_not_say_that_the_timer_is_gone() {
+    let world = World::new();
+    world.commit(unpaid(DAY, ended("h-1", ""))).await;
+    let timer = only(&world).await;
+    world.store.always(Operation::Transact, Fault::Throttled);
+    assert!(world.timers().cancel(&timer, world.deadline()).await.is_err());
+    assert_eq!(world.waiting(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_damaged_timer_is_listed_with_its_problem_and_can_be_cancelled() {
     let world = World::new();
     world.commit(unpaid(SECOND, ended("h-1", ""))).await;
