@@ -224,11 +224,15 @@ async fn an_addition_to_none_commits_if_another_writer_has_just_stored_a_number(
     assert_eq!(bank.cents('A'), 2);
 }
 
+/// After the probe, the planner has a copy of both items. A conflict before it resets the count of futile transactions.
 #[tokio::test(start_paused = true)]
 async fn an_addition_to_a_full_item_outranks_a_false_floor() {
-    let bank = Bank::with(&[('A', json!(0))]);
-    let full = "x".repeat(400 * 1024 - "id".len() - "B".len() - "text".len());
-    bank.memory.put_value("accounts", json!({"id": "B", "text": full}));
-    let verdicts = bank.verdicts(bank.consumer().on_type("Step", transfer), batch([('A', 'B', 1)])).await;
-    assert_eq!(verdicts, ["transient"]);
+    for second in [Fault::Pass, Fault::cancelled([Passed, TransactionConflict, Passed])] {
+        let bank = Bank::with(&[('A', json!(0))]);
+        let full = "x".repeat(400 * 1024 - "id".len() - "B".len() - "text".len());
+        bank.memory.put_value("accounts", json!({"id": "B", "text": full}));
+        bank.store.on(Operation::Transact, Fault::Pass).on(Operation::Transact, second);
+        let verdicts = bank.verdicts(bank.consumer().on_type("Step", transfer), batch([('A', 'B', 1)])).await;
+        assert_eq!(verdicts, ["transient"]);
+    }
 }
