@@ -23,6 +23,7 @@ mod how_to;
 mod large_jobs;
 mod late_events;
 mod ledger;
+mod limits_of_guards;
 mod opentelemetry;
 #[rustfmt::skip] // It has the default format, as in the reader's project.
 #[path = "../../templates/starter/src/lib.rs"]

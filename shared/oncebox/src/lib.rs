@@ -103,8 +103,9 @@
 //! }
 //! ```
 //!
-//! If you write an item that you have read with [`get_item`](effect::Reads::get_item), the write commits only if what you read is
-//! unchanged. Otherwise your code runs again, so no update is lost.
+//! A write is guarded if the handler or closure that returns it has read the item into a plain struct, with its own `Reads` and
+//! without an index. It then commits only if what you read is unchanged. Otherwise your code runs again. The manual has the
+//! limits, in `docs/guarantees.md#guards-prevent-lost-updates`.
 //!
 //! [`Table::list`] selects the items with one partition key as a [`List`](dynamodb::List). [`Reads::all`] reads all of them,
 //! and [`Reads::page`] reads one page, with a token for the next.

@@ -108,6 +108,9 @@ impl ClientCall {
 
     /// Sets the effects of the call's output (default: none), which are committed together with the inbox key.
     ///
+    /// What the handler has read does not guard the writes of `then`. Read the item again with the `Reads` that `then` gets, or
+    /// use [`add`](crate::dynamodb::Write::add). Otherwise, the update of another writer can be lost.
+    ///
     /// [`Response::json`] returns the output, which can have 128 KiB as JSON, and [`Response::request_body`] has the
     /// stored input. `then` can run more than once, so it must only return effects.
     pub fn then<F, Fut>(mut self, then: F) -> Self

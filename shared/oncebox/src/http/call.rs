@@ -81,8 +81,11 @@ impl HttpCall {
     /// `then` runs only for 2xx and the statuses of [`accept_status`](Self::accept_status). After another status, such as
     /// 400, nothing is written.
     ///
-    /// If `then` uses values that the handler has read, take them from [`Response::request_body`], because a retry repeats
-    /// the first request.
+    /// What the handler has read does not guard the writes of `then`. Read the item again with the `Reads` that `then` gets, or
+    /// use [`add`](crate::dynamodb::Write::add). Otherwise, the update of another writer can be lost.
+    ///
+    /// If `then` needs the values that were sent, take them from [`Response::request_body`], because a retry repeats the first
+    /// request.
     ///
     /// `then` can run more than once, so it must only return effects. An error retries or quarantines the event, but
     /// the provider does not carry out the call again. If a refusal should lead to a new call, report it in

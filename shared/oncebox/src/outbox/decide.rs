@@ -23,6 +23,10 @@ impl Outbox {
     /// A write of an item that `decide` has read commits only if what it saw is unchanged. Otherwise a clone of `decide` runs
     /// again, so it must have no effect of its own. An empty transaction writes nothing.
     ///
+    /// The key of [`Transaction::idempotent`] counts only if `decide` returns its transaction. So refuse a request with a condition,
+    /// such as `leaving_at_least`. Otherwise, a repeated purchase of the last ticket gets your "sold out" instead of
+    /// [`CommitError::AlreadyCommitted`].
+    ///
     /// # Errors
     /// Returns the error of `decide`, or that of the [commit](Self::commit). If others keep changing an item for the whole
     /// [`commit_timeout`](Self::commit_timeout), that is [`CommitError::Unavailable`], and you can try again. The last

@@ -106,6 +106,9 @@ impl Transaction {
     /// Makes the transaction idempotent: the same request of the same client is committed once. A repeat fails with
     /// [`CommitError::AlreadyCommitted`](super::CommitError::AlreadyCommitted), which has the first response. The
     /// outbox needs an [inbox table](super::Outbox::inbox).
+    ///
+    /// In [`Outbox::run`](super::Outbox::run), the key counts only if the closure returns this transaction. So refuse a request
+    /// with a condition, and not with an error of the closure.
     pub fn idempotent(mut self, request: IdempotentRequest) -> Self {
         if self.request.replace(request).is_some() {
             Mistake::ArgumentIgnored.report(

@@ -51,8 +51,8 @@ mistakes! {
     GuardKeepsFailing = "guard-keeps-failing",
         "Read the item into a struct without these fields, and write it with an update instead of a put.";
     UnguardedPut = "unguarded-put",
-        "Read the whole item by its key with the Reads that belongs to this commit, or change only some attributes with \
-         table.item(key).";
+        "Read the whole item by its key with the Reads that belongs to this commit. If the new values do not depend on the \
+         earlier read, you can instead change only those with table.item(key).";
     UnguardedNewAttribute = "unguarded-new-attribute",
         "Add the attribute with table.item(key).set(…), or read the item into a struct that has it as a field.";
     PutChangesType = "put-changes-type",
