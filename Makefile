@@ -315,7 +315,7 @@ check-recipes: build ## follow the manual in a new project: publishing directly,
 	cd infra/local && ../../.local/emulator/bin/python -m tests.recipes_test
 
 .PHONY: check-laptop
-check-laptop: $(if $(NO_BUILD),,build) browser infra/cdk/node_modules/.package-lock.json ## try `make dev` with a browser, a sample event and a large event, and count CDK's builds: STEP=browser, NO_BUILD=1
+check-laptop: $(if $(NO_BUILD),,build) browser infra/cdk/node_modules/.package-lock.json ## try `make dev` with a browser, a sample event, a large event and bursts, and count CDK's builds: STEP=browser, NO_BUILD=1
 	$(VENV) emulator runner cargo-lambda
 	cd infra/cdk && npm run build
 	PYTHONPATH=infra/local:infra/dev .local/emulator/bin/python tests/install/laptop_test.py $(addprefix -k ,$(STEP))

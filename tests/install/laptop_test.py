@@ -1,4 +1,4 @@
-"""`make check-laptop`: follows the manual with a browser, a sample event, a large event and the CDK app.
+"""`make check-laptop`: follows the manual with a browser, a sample event, a large event, a burst and the CDK app.
 
 The project is compiled in a workspace with this checkout, so that the AWS SDK is not compiled again.
 """
@@ -11,7 +11,12 @@ import shutil
 import socket
 import tempfile
 import threading
+import time
 import unittest
+import urllib.request
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -20,7 +25,7 @@ from auditor.observe import scan
 from bootstrap import LOCAL, ROOT, TARGET
 from ledger_test import CDK, DEPLOY, LOCALLY, RUNNER, address, write_script
 from oncebox_dev import stack
-from oncebox_dev.clients import clients
+from oncebox_dev.clients import clients, depth
 from oncebox_dev.emulator import NO_REAL_CREDENTIALS
 from projects import QUIET
 from tests import starter_test
@@ -33,6 +38,7 @@ BUILT = WORKSPACE / "target" / "debug"
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "MAKE", "PYTHONPATH"))}
 ENVIRONMENT |= NO_REAL_CREDENTIALS | QUIET | {"PATH": f"{LOCAL}/cargo-lambda/bin:{os.environ['PATH']}"}
 ORDER = {"order_id": "o-1", "account_id": "a-1", "amount_cents": 450}
+BURSTS = (200, 200, 200, 400)
 SAMPLE = ROOT / "events" / "samples" / "sqs-order-placed.json"
 # An order can have a note, whose length the handler adds up. The handler fails for the sample's account.
 EDITS = (
@@ -105,11 +111,46 @@ class MakeDev(unittest.TestCase):
         self.assertEqual(self.post_twice_from(page), [{"status": 201, "replayed": None}, {"status": 201, "replayed": "true"}])
         self.assert_charged_once(note_bytes=0)
 
-    def test_a_browser_posts_an_order_to_the_http_api(self):
-        page = self.serve_page()
+    def move_to_http_api(self, page):
         edit(self.template, r"  PlaceOrderUrl:\n(    .*\n)+", "")
         edit(self.template, r"Conditions:\n  IsEmulator: .*\n", "")
         self.template.write_text(yaml.serialize(merge(yaml.compose(self.template.read_text()), yaml.compose(http_api(page)))))
+
+    def assert_bursts_are_charged_once(self):
+        """Each client has an account of its own, and does not repeat its request."""
+        url, accounts = self.dev.wait_for(r"(?<=curl )http\S+/orders"), set()
+        for run, count in enumerate(BURSTS):
+            names, start = [f"burst-{run}-{number}" for number in range(count)], time.monotonic()
+            self.assertEqual(order_at_once(url, names), {201: count})
+            print(f"\n  {count} orders: {time.monotonic() - start:.1f} s, {self.processes('place-order')} processes", end=" ", flush=True)
+
+            accounts.update(names)
+            eventually(lambda: accounts <= {row["account_id"] for row in self.rows("accounts")})
+        eventually(lambda: not any(depth(self.aws, queue) for queue in self.aws["sqs"].list_queues()["QueueUrls"]))
+        balances = Counter(row["balance_cents"] for row in self.rows("accounts") if row["account_id"] in accounts)
+        self.assertEqual((balances, self.rows("quarantine")), ({-ORDER["amount_cents"]: sum(BURSTS)}, []))
+
+    def processes(self, function):
+        """Counts the processes of a function of this emulator, which keeps them for minutes. Only Linux shows them."""
+        name, count = stack.names(self.aws, "oncebox").functions[function], 0
+        settings = {f"AWS_LAMBDA_FUNCTION_NAME={name}", f"AWS_ENDPOINT_URL={self.aws['lambda'].meta.endpoint_url}"}
+        for file in Path("/proc").glob("[0-9]*/environ"):
+            with suppress(OSError):
+                count += settings <= set(file.read_text(errors="replace").split("\0"))
+        return count
+
+    def test_a_burst_through_the_function_url_is_charged_once(self):
+        self.start()
+        self.assert_bursts_are_charged_once()
+
+    def test_a_burst_through_the_http_api_is_charged_once(self):
+        self.move_to_http_api("http://localhost:3000")
+        self.start()
+        self.assert_bursts_are_charged_once()
+
+    def test_a_browser_posts_an_order_to_the_http_api(self):
+        page = self.serve_page()
+        self.move_to_http_api(page)
         self.start()
         self.assert_only_this_page_can_order(page)
 
@@ -160,6 +201,24 @@ class MakeDev(unittest.TestCase):
         self.assert_charged_once(note_bytes=300_000)
         self.assertEqual(json.loads(self.project.run(f"source .local/operator.sh\n'{CLI}' doctor --json"))["findings"], [])
         self.assertNotRegex(self.project.run("make lint"), r"\.yaml:")
+
+
+def order_at_once(url, accounts):
+    """Places an order for each account, and counts the statuses."""
+    ready = threading.Barrier(len(accounts))
+
+    def order(account):
+        body = json.dumps(ORDER | {"order_id": account, "account_id": account}).encode()
+        request = urllib.request.Request(url, body, {"content-type": "application/json", "idempotency-key": account})
+        ready.wait()
+        try:
+            with urllib.request.urlopen(request, timeout=PATIENCE_SECONDS) as response:
+                return response.status
+        except urllib.error.HTTPError as refusal:
+            return refusal.code
+
+    with ThreadPoolExecutor(len(accounts)) as pool:
+        return Counter(pool.map(order, accounts))
 
 
 def http_api(origin):

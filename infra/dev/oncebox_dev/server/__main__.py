@@ -6,6 +6,7 @@ from pathlib import Path
 from ministack.app import main
 
 from . import (
+    bursts,
     change_sets,
     corrections,
     cors,
@@ -31,6 +32,7 @@ if __name__ == "__main__":
     dynamodb_writes.install()
     corrections.install()
     load.install()
+    bursts.install()
     openapi.install()
     cors.install()
     resource_settings.install()
