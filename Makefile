@@ -252,7 +252,7 @@ TERRAFORM_TESTS := cd infra/terraform/tests && PYTHONPATH=../../local:../../dev 
 
 .PHONY: terraform
 terraform: $(CDK_TEMPLATE) ## check and test the Terraform modules, and compare them with the nested applications and CDK
-	python3 infra/local/terraform.py
+	PYTHONPATH=infra/local python3 -m tools.terraform
 	$(VENV) emulator sam
 	$(TERRAFORM_TESTS)
 

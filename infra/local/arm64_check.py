@@ -24,7 +24,7 @@ import bootstrap
 if __name__ == "__main__":
     bootstrap.enter()
 
-import conda  # noqa: E402 - the environment is entered above
+from tools import conda  # noqa: E402 - the environment is entered above
 from account import machine  # noqa: E402
 from auditor.observe import read_log, summarize  # noqa: E402
 from oncebox_dev import stack  # noqa: E402

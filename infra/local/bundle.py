@@ -30,6 +30,7 @@ from up import BINARIES  # noqa: E402
 ROOT = bootstrap.ROOT
 # They keep their paths, so the scripts work as in a clone. Cargo.toml has the version.
 FILES = ("Cargo.toml", "LICENSE-*", "infra/template.yaml", "infra/local/*.py", "infra/local/*.yaml", "infra/local/auditor/*.py",
+         "infra/local/tools/*.py",
          "infra/dev/oncebox_dev/**/*.py", "templates/starter/oncebox/*.yaml", "events/samples/http-post-order.json")
 # Only the emulator needs these, so they are not installed beside an administrator's credentials.
 UNUSED = {"cbor2", "defusedxml", "graphql-core", "h11", "h2", "hpack", "hypercorn", "hyperframe", "jsonata-python", "ministack", "priority",

@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import parse_qsl
 
-import conda
 from bootstrap import HERE, TARGET
+from tools import conda
 
 NGINX = "nginx=1.30.0"
 HOST = "127.0.0.1"

@@ -24,9 +24,9 @@ import bootstrap
 if __name__ == "__main__":
     bootstrap.enter()
 
-import terraform_example  # noqa: E402
+from tools import terraform_example  # noqa: E402
 from companions import Page, Provider  # noqa: E402 - needs the environment
-from localstack_server import LocalStack  # noqa: E402
+from tools.localstack_server import LocalStack  # noqa: E402
 from oncebox_dev.clients import clients  # noqa: E402
 from oncebox_dev.emulator import ACCESS_KEY_ID, ARCHITECTURE, OPERATOR, REGION, SECRET_ACCESS_KEY, Emulator  # noqa: E402
 from oncebox_dev.permissions import create_operator  # noqa: E402

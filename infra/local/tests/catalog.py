@@ -11,14 +11,14 @@ from collections import Counter
 from contextlib import contextmanager
 from urllib.parse import urlencode
 
-import conda
-from boto3.dynamodb.types import TypeDeserializer, TypeSerializer
 from bootstrap import ROOT, TARGET
+from boto3.dynamodb.types import TypeDeserializer, TypeSerializer
 from oncebox_dev import stack
 from oncebox_dev.binaries import Binaries
 from oncebox_dev.clients import clients, depth, invoke
 from oncebox_dev.emulator import ARCHITECTURE, end_with_parent, variables
 from oncebox_dev.template import Template
+from tools import conda
 
 PAGE = (ROOT / "docs/how-to/read-model.md").read_text()
 RCLONE = "rclone=1.73.3"

@@ -19,11 +19,11 @@ from pathlib import Path
 from unittest import mock
 
 from auditor.observe import _stream, read_log, scan, summarize
-from bootstrap import ROOT, ensure, TARGET
-from localstack_server import LocalStack
+from bootstrap import ROOT, TARGET, ensure
 from oncebox_dev import stack
 from oncebox_dev.clients import clients, subscribe_queue
 from oncebox_dev.emulator import http, variables
+from tools.localstack_server import LocalStack
 
 from tests import starter_test
 

@@ -11,10 +11,10 @@ import unittest
 
 from auditor.observe import read_log, scan, summarize
 from bootstrap import LOCAL, ROOT
-from localstack_server import LocalStack
 from oncebox_dev import stack
 from oncebox_dev.clients import clients
 from oncebox_dev.emulator import Emulator
+from tools.localstack_server import LocalStack
 
 from tests import starter_test
 from tests.on_localstack_test import BINARIES, OWN_BINARIES, PATIENCE_SECONDS, new_project_command, run

@@ -8,7 +8,7 @@ from pathlib import Path
 from bootstrap import LOCAL
 from manual import BUSINESS, CONSUMER, FUNCTION, STAGE, with_local_modules
 from oncebox_dev.emulator import Emulator
-from terraform import Configuration
+from tools.terraform import Configuration
 
 INTERFACE = """
 variable "stage" {}

@@ -11,7 +11,6 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import orders
-import terraform_example
 from auditor.observe import scan
 from bootstrap import LOCAL, ROOT
 from companions import Provider
@@ -19,7 +18,8 @@ from manual import BUSINESS, CONSUMER, FUNCTION, STAGE
 from oncebox_dev.clients import clients, depth
 from oncebox_dev.emulator import ARCHITECTURE, Emulator, http, variables
 from oncebox_dev.permissions import Decisions
-from terraform import FOLDER, Configuration
+from tools import terraform_example
+from tools.terraform import FOLDER, Configuration
 from up import BINARIES
 
 PATIENCE_SECONDS = 600

@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 
 from bootstrap import ROOT
-from terraform import FOLDER
+from tools.terraform import FOLDER
 
 
 def section(page, heading):

@@ -15,7 +15,7 @@ from bootstrap import LOCAL
 from oncebox_dev.clients import depth
 from oncebox_dev.emulator import Emulator
 from stage import Stage, order_api
-from terraform import changes, errors
+from tools.terraform import changes, errors
 
 RECIPE = manual.section("changes.md", "After a forgotten `moved` block")
 BEFORE = manual.STAGE + manual.CONSUMER + manual.FUNCTION + manual.BUSINESS + order_api()

@@ -19,7 +19,7 @@ from oncebox_dev.emulator import OPERATOR, REGION, SECRET_ACCESS_KEY, Emulator, 
 from oncebox_dev.permissions import Decisions
 from oncebox_dev.routes import function_urls
 from stage import Stage, function, order_api, table
-from terraform import changes, errors
+from tools.terraform import changes, errors
 from up import BINARIES
 
 ORDERS = [{"account_id": f"a-{number}", "sku": "sku-01", "quantity": 1, "price_cents": orders.PRICES["sku-01"]} for number in range(12)]

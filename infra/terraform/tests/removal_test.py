@@ -12,7 +12,7 @@ from manual import BUSINESS, CONSUMER, FUNCTION, STAGE
 from oncebox_dev.clients import clients
 from oncebox_dev.emulator import Emulator
 from stage import deploy_as_administrator
-from terraform import Configuration
+from tools.terraform import Configuration
 
 [UNPROTECTED] = re.findall(r"`shared = (.*?)`", (ROOT / "docs/how-to/changes.md").read_text())
 WITHOUT_CONSUMER = STAGE.replace("module.billing.subscription", "")

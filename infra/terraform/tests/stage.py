@@ -6,14 +6,14 @@ import subprocess
 import time
 
 import manual
-import terraform_example
 from auditor.observe import scan
 from bootstrap import LOCAL
 from oncebox_dev.binaries import Binaries
 from oncebox_dev.clients import clients, depth
 from oncebox_dev.emulator import ARCHITECTURE, OPERATOR, SECRET_ACCESS_KEY, variables
 from oncebox_dev.permissions import OPERATOR_ROLE_ARN, create_operator_role
-from terraform import Configuration
+from tools import terraform_example
+from tools.terraform import Configuration
 from up import BINARIES
 
 PATIENCE_SECONDS = 600

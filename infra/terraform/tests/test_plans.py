@@ -9,7 +9,7 @@ from pathlib import Path
 
 from bootstrap import LOCAL, ROOT
 from oncebox_dev.emulator import Emulator
-from terraform import FOLDER, Configuration, errors
+from tools.terraform import FOLDER, Configuration, errors
 
 CASES = json.loads((ROOT / "infra" / "check" / "mistakes.json").read_text())
 TEMPLATE = Path(__file__).with_name("case.tftpl").read_text()

@@ -9,7 +9,7 @@ import unittest
 from pathlib import Path
 from typing import Any
 
-from terraform import FOLDER, errors, program
+from tools.terraform import FOLDER, errors, program
 
 CASES = re.findall(r"(?m)^(\w+) +(?:name|settings) +(.*)", (FOLDER.parent / "check" / "route_cases.txt").read_text())
 

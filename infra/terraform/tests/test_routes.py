@@ -8,7 +8,7 @@ from pathlib import Path
 
 from bootstrap import LOCAL
 from oncebox_dev.emulator import Emulator
-from terraform import FOLDER, Configuration, changes, errors
+from tools.terraform import FOLDER, Configuration, changes, errors
 
 RESOURCES = """
 module "tables" {

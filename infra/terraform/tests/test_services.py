@@ -8,7 +8,7 @@ from pathlib import Path
 
 from bootstrap import LOCAL, ROOT
 from oncebox_dev.emulator import Emulator
-from terraform import FOLDER, Configuration, errors
+from tools.terraform import FOLDER, Configuration, errors
 
 [SAMPLE] = re.findall(r"^```hcl\n(.*?)^```", (ROOT / "docs/how-to/connect-services.md").read_text(), re.MULTILINE | re.DOTALL)
 TOPIC = "arn:aws:sns:us-east-1:111122223333:shop-events.fifo"

@@ -19,7 +19,7 @@ from oncebox_dev.clients import clients, depth
 from oncebox_dev.emulator import ACCESS_KEY_ID, OPERATOR, REGION, SECRET_ACCESS_KEY, Emulator
 from oncebox_dev.permissions import create_operator_role
 from state import as_template
-from terraform import FOLDER, Configuration, changes, errors
+from tools.terraform import FOLDER, Configuration, changes, errors
 
 HERE = Path(__file__).parent
 IN_TRANSACTION = " if ForAnyValue:StringEquals.dynamodb:EnclosingOperation = TransactWriteItems"

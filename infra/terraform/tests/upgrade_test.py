@@ -15,7 +15,7 @@ from pathlib import Path
 from bootstrap import LOCAL, ROOT
 from oncebox_dev.clients import clients, depth
 from oncebox_dev.emulator import Emulator
-from terraform import FOLDER, Configuration, changes, errors
+from tools.terraform import FOLDER, Configuration, changes, errors
 
 RELEASES = runpy.run_path(str(ROOT / "tests" / "compat" / "releases.py"))
 

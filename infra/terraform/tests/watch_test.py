@@ -12,14 +12,14 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import orders
-import terraform_example
+from tools import terraform_example
 from auditor.observe import scan
 from bootstrap import LOCAL, ROOT
 from install_test import order_placed
 from manual import BUSINESS, CONSUMER, FUNCTION, STAGE
 from oncebox_dev.clients import clients
 from oncebox_dev.emulator import NO_REAL_CREDENTIALS
-from terraform import Configuration, program
+from tools.terraform import Configuration, program
 from up import BINARIES
 
 sys.path.append(str(ROOT / "tests" / "install"))

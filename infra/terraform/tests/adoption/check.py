@@ -18,7 +18,7 @@ import steps
 from bootstrap import LOCAL, TARGET
 from oncebox_dev.clients import clients, depth
 from oncebox_dev.emulator import Emulator, variables
-from terraform import Configuration, changes, describe, errors
+from tools.terraform import Configuration, changes, describe, errors
 from traffic import OLD_MAX_RECEIVE_COUNT, OLD_VISIBILITY_SECONDS, Traffic
 
 BINARIES = Path(os.environ.get("BINARIES") or TARGET / "debug").resolve()

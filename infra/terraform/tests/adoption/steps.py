@@ -7,7 +7,7 @@ from pathlib import Path
 
 from bootstrap import ROOT
 from oncebox_dev.emulator import ARCHITECTURE
-from terraform import FOLDER
+from tools.terraform import FOLDER
 
 HERE = Path(__file__).parent
 # Each is a mistake that the page names, as a pattern in its last sample and what replaces it.

@@ -14,7 +14,7 @@ from oncebox_dev.emulator import ACCESS_KEY_ID, OPERATOR, REGION, SECRET_ACCESS_
 from oncebox_dev.permissions import OPERATOR_ROLE_ARN, create_operator_role
 from oncebox_dev.stack import Names
 from stack import CONCURRENCY, HTTP_TIMEOUT, TIMEOUT
-from terraform import Configuration, changes, describe, errors
+from tools.terraform import Configuration, changes, describe, errors
 
 Settings = list[tuple[str, str, str]]  # function, name and value
 

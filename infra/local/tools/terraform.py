@@ -8,9 +8,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
-import conda
 from bootstrap import LOCAL, ROOT
 from oncebox_dev.emulator import variables
+from tools import conda
 
 Json = dict[str, Any]
 FOLDER = ROOT / "infra" / "terraform"
