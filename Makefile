@@ -231,7 +231,7 @@ TEMPLATES := infra/*.yaml infra/local/provider.yaml templates/starter/template.y
 validate: $(CDK_TEMPLATE) ## check the SAM and CDK templates and the manual's CDK samples with cfn-lint and our own rules
 	$(VENV) sam
 	.local/sam/bin/cfn-lint --append-rules infra/check/rules -- $(TEMPLATES)
-	.local/sam/bin/cfn-lint -- templates/starter/oncebox/*.yaml infra/local/probes.yaml
+	.local/sam/bin/cfn-lint -- templates/starter/oncebox/*.yaml infra/local/account_check/probes.yaml
 	# CDK states dependencies that are already implied, and the example has nobody to notify.
 	.local/sam/bin/cfn-lint --append-rules infra/check/rules --ignore-checks W3005 W9135 -- $(CDK_TEMPLATE)
 	cd infra/check && ../../.local/sam/bin/python -m unittest cdk_samples_test
@@ -365,7 +365,8 @@ package: infra/cdk/node_modules/.package-lock.json ## pack libraries, tool, star
 
 .PHONY: bundle
 bundle: ## pack the check in an account with the demo's functions into target/packages: ARCH=--arm64 optimises them, BINARIES=FOLDER builds nothing
-	@python3 infra/local/bundle.py "$(PACKAGES)"
+	@$(VENV) emulator >/dev/null
+	@PYTHONPATH=infra/local .local/emulator/bin/python -m account_check.bundle "$(PACKAGES)"
 
 .PHONY: check-bundle
 check-bundle: ## run the bundle of target/packages on the emulator, in an empty folder and without Cargo

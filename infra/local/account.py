@@ -14,18 +14,17 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
 
-import account_session
 import bootstrap
-import network
-import probes
-from account_report import FILE, Report
+from account_check import network, probes
+from account_check import session as account_session
+from account_check.probes_of_attributes import Escapes
+from account_check.probes_of_behaviour import AfterDemo, FunctionUrl, Transactions
+from account_check.probes_of_updates import Fifo, Filters
+from account_check.report import FILE, Report
 from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError, NoRegionError
 from oncebox_dev.binaries import Binaries
 from oncebox_dev.clients import Clients, clients
 from oncebox_dev.stack import Names
-from probes_of_attributes import Escapes
-from probes_of_behaviour import AfterDemo, FunctionUrl, Transactions
-from probes_of_updates import Fifo, Filters
 from stack import delete_stack, deploy, failures, remove
 
 TEMPLATE, PROVIDERS, PROBES = bootstrap.ROOT / "infra" / "template.yaml", bootstrap.HERE / "provider.yaml", probes.TEMPLATE

@@ -34,7 +34,7 @@ import folding  # noqa: E402
 import orders  # noqa: E402
 import report  # noqa: E402
 import timeouts  # noqa: E402
-from account_report import Report  # noqa: E402
+from account_check.report import Report  # noqa: E402
 from auditor.audit import audit  # noqa: E402
 from auditor.observe import AuditQueue, observe, unpublished  # noqa: E402
 from botocore.exceptions import BotoCoreError, ClientError  # noqa: E402

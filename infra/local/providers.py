@@ -4,7 +4,7 @@ import os
 import ssl
 import urllib.request
 
-import network
+from account_check import network
 from botocore.httpsession import get_cert_path
 from throttling import retried
 

@@ -9,7 +9,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from account_report import FILE, VERSION
+from account_check.report import FILE, VERSION
 from bootstrap import LOCAL, ROOT
 from oncebox_dev.clients import clients
 from oncebox_dev.emulator import ACCESS_KEY_ID, ACCOUNT, SECRET_ACCESS_KEY, Emulator, variables

@@ -10,15 +10,15 @@ import unittest
 import zipfile
 from pathlib import Path
 
-import probes
 from account import PROBES
+from account_check import probes
+from account_check.probes_of_attributes import Escapes
 from bootstrap import LOCAL, TARGET
 from oncebox_dev import stack as stacks
 from oncebox_dev.binaries import Binaries
 from oncebox_dev.clients import clients, depth, invoke
 from oncebox_dev.emulator import Emulator
 from oncebox_dev.template import Template
-from probes_of_attributes import Escapes
 from stack import deploy, remove
 from up import PARAMETERS
 

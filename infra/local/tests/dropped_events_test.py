@@ -10,7 +10,7 @@ from bootstrap import LOCAL, ROOT
 from oncebox_dev.binaries import Binaries
 from oncebox_dev.clients import invoke
 from oncebox_dev.emulator import Emulator
-from probes import event_row
+from account_check.probes import event_row
 
 from tests.changes import manual
 from tests.services import build, denials, wait_until

@@ -11,7 +11,7 @@ from unittest import mock
 
 import account
 import demo
-import probes
+from account_check import probes
 from bootstrap import LOCAL
 from oncebox_dev.clients import clients
 from oncebox_dev.emulator import ACCOUNT, Emulator, variables

@@ -11,9 +11,9 @@ from pathlib import Path
 from unittest import mock
 
 import account
-import account_session
 import bootstrap
-from account_report import Report
+from account_check import session as account_session
+from account_check.report import Report
 from bootstrap import HERE, ROOT
 from oncebox_dev.emulator import NO_REAL_CREDENTIALS, REGION
 from oncebox_dev.template import Template
@@ -58,7 +58,7 @@ class Start(unittest.TestCase):
 
     def test_an_old_python_gets_as_far_as_the_check_of_its_version(self):
         """macOS and Amazon Linux have Python 3.9, which fails on `X | None` unless annotations are not evaluated."""
-        for name in ("bundled.py", "bootstrap.py"):
+        for name in ("account_check/bundled.py", "bootstrap.py"):
             text = (HERE / name).read_text()
             ast.parse(text, feature_version=(3, 9))
             self.assertTrue("| None" not in text or "from __future__ import annotations" in text, name)

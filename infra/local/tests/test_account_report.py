@@ -5,8 +5,8 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from account_report import Report
-from probes_of_updates import Fifo
+from account_check.probes_of_updates import Fifo
+from account_check.report import Report
 
 
 class Redaction(unittest.TestCase):

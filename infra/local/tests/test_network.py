@@ -10,8 +10,7 @@ from unittest import mock
 from urllib.error import URLError
 
 import account
-import network
-import probes
+from account_check import network, probes
 from auditor.observe import AuditQueue, event_of, ledger, written
 from botocore.exceptions import ClientError, EndpointConnectionError, ResponseStreamingError
 from oncebox_dev.clients import clients, invoke

@@ -8,6 +8,7 @@ import uuid
 from unittest import mock
 
 import stack
+from account_check.probes_of_updates import Updates
 from bootstrap import LOCAL
 from botocore.exceptions import ClientError
 from oncebox_dev import operations
@@ -15,7 +16,6 @@ from oncebox_dev.clients import clients
 from oncebox_dev.emulator import Emulator
 from oncebox_dev.operations import OperationError
 from oncebox_dev.stack import Names, put
-from probes_of_updates import Updates
 
 from .unreliable import Stale
 

@@ -3,9 +3,9 @@
 import json
 from collections.abc import Iterator
 
+from account_check.probes import Observation, Probes, Result, event_row
 from botocore.exceptions import ClientError
 from oncebox_dev.clients import Json, subscribe_queue
-from probes import Observation, Probes, Result, event_row
 
 TENANT = 'Bar "Zum Anker" \\ \t\N{SLICE OF PIZZA}'
 PLAIN = "plain"

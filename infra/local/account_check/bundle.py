@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make bundle`: packs the check in an account with the demo's functions, so that it needs neither Rust nor a clone.
 
 The functions are those of `make demo`, if Lambda can run them. Otherwise, or with ARCH=--arm64 or ARCH=--x86-64, they are optimised.
@@ -13,24 +12,20 @@ import sys
 import zipfile
 from pathlib import Path
 
+import account
 import bootstrap
-
-if __name__ == "__main__":
-    bootstrap.enter()
-
-import account  # noqa: E402 - the environment is entered above
-import demo  # noqa: E402
-from account_report import VERSION  # noqa: E402
-from oncebox_dev.binaries import Binaries  # noqa: E402
-from oncebox_dev.emulator import ARCHITECTURE  # noqa: E402
-from oncebox_dev.lambda_build import runs_in_image  # noqa: E402
-from oncebox_dev.template import Template  # noqa: E402
-from up import BINARIES  # noqa: E402
+import demo
+from account_check.report import VERSION
+from oncebox_dev.binaries import Binaries
+from oncebox_dev.emulator import ARCHITECTURE
+from oncebox_dev.lambda_build import runs_in_image
+from oncebox_dev.template import Template
+from up import BINARIES
 
 ROOT = bootstrap.ROOT
 # They keep their paths, so the scripts work as in a clone. Cargo.toml has the version.
 FILES = ("Cargo.toml", "LICENSE-*", "infra/template.yaml", "infra/local/*.py", "infra/local/*.yaml", "infra/local/auditor/*.py",
-         "infra/local/tools/*.py",
+         "infra/local/account_check/*.py", "infra/local/account_check/*.yaml", "infra/local/tools/*.py",
          "infra/dev/oncebox_dev/**/*.py", "templates/starter/oncebox/*.yaml", "events/samples/http-post-order.json")
 # Only the emulator needs these, so they are not installed beside an administrator's credentials.
 UNUSED = {"cbor2", "defusedxml", "graphql-core", "h11", "h2", "hpack", "hypercorn", "hyperframe", "jsonata-python", "ministack", "priority",
@@ -63,7 +58,7 @@ def write(folder: Path, binaries: Path, build: str) -> Path:
     folder.mkdir(parents=True, exist_ok=True)
     bundle = folder / f"oncebox-check-{VERSION}.zip"
     with zipfile.ZipFile(bundle, "w", zipfile.ZIP_DEFLATED, strict_timestamps=False) as archive:
-        archive.write(bootstrap.HERE / "bundled.py", "__main__.py")
+        archive.write(bootstrap.HERE / "account_check" / "bundled.py", "__main__.py")
         for file in sorted(file for pattern in FILES for file in ROOT.glob(pattern)):
             archive.write(file, file.relative_to(ROOT))
         archive.writestr("infra/local/requirements/account.txt", requirements())

@@ -87,7 +87,7 @@ Resources:
   Target:
     Type: AWS::Serverless::Application
     Properties:
-      Location: ../../templates/starter/oncebox/producer.yaml
+      Location: ../../../templates/starter/oncebox/producer.yaml
       Parameters:
         IdempotentApi: target
         Emits: Probe
@@ -98,7 +98,7 @@ Resources:
   Probe:
     Type: AWS::Serverless::Application
     Properties:
-      Location: ../../templates/starter/oncebox/consumer.yaml
+      Location: ../../../templates/starter/oncebox/consumer.yaml
       Parameters:
         Name: probe
         EventTypes: !Ref EventTypes
@@ -114,7 +114,7 @@ Resources:
     Type: AWS::Serverless::Application
     Condition: HasLongNames
     Properties:
-      Location: ../../templates/starter/oncebox/consumer.yaml
+      Location: ../../../templates/starter/oncebox/consumer.yaml
       Parameters:
         Name: send-confirmations-and-reminders-to-customers
         EventTypes: NeverSent
@@ -125,11 +125,11 @@ Resources:
         Shared: !GetAtt Outbox.Outputs.Shared
   BusinessTable: { Type: AWS::Serverless::SimpleTable }
 
-  Tables: { Type: AWS::Serverless::Application, Properties: { Location: ../../templates/starter/oncebox/tables.yaml } }
+  Tables: { Type: AWS::Serverless::Application, Properties: { Location: ../../../templates/starter/oncebox/tables.yaml } }
   Outbox:
     Type: AWS::Serverless::Application
     Properties:
-      Location: ../../templates/starter/oncebox/outbox.yaml
+      Location: ../../../templates/starter/oncebox/outbox.yaml
       Parameters:
         Architecture: !Ref Architecture
         InboxTable: !GetAtt Tables.Outputs.InboxTable
@@ -145,7 +145,7 @@ Resources:
     Type: AWS::Serverless::Application
     DependsOn: Probe
     Properties:
-      Location: ../../templates/starter/oncebox/publishing.yaml
+      Location: ../../../templates/starter/oncebox/publishing.yaml
       Parameters:
         Publishers: !GetAtt Outbox.Outputs.Publishers
   AlarmTopic: { Type: AWS::SNS::Topic }

@@ -5,10 +5,10 @@ import uuid
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 
+from account_check.probes import Probes, Result, denial
 from botocore.exceptions import ClientError
 from oncebox_dev.clients import Clients, Json
 from oncebox_dev.stack import Names
-from probes import Probes, Result, denial
 
 # A guard compares attributes of every type with `=`.
 GUARDED: Json = {

@@ -11,10 +11,10 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 
+from account_check.probes import verdict
 from auditor.audit import Findings, percentile, publish_lags
 from auditor.observe import Observed
 from bootstrap import ROOT
-from probes import verdict
 
 FILE = "oncebox-report.md"
 TITLE = "# oncebox in an account"

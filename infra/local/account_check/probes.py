@@ -11,7 +11,7 @@ from oncebox_dev.clients import Clients, Json, invoke
 from oncebox_dev.stack import Names
 from throttling import retried
 
-TEMPLATE = HERE / "probes.yaml"
+TEMPLATE = HERE / "account_check" / "probes.yaml"
 PATIENCE_SECONDS = 240  # new permissions and event source mappings can take minutes to work
 PAUSE_SECONDS = 2
 DENIALS = ("AccessDeniedException", "AccessDenied", "AuthorizationError")

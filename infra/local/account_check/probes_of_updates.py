@@ -5,11 +5,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import stack
+from account_check.probes import TEMPLATE, KnownFault, Probes, Result, event_row
 from oncebox_dev import stack as stacks
 from oncebox_dev.clients import Clients
 from oncebox_dev.operations import OperationError
 from oncebox_dev.stack import Names
-from probes import TEMPLATE, KnownFault, Probes, Result, event_row
 
 NO_FILTER = {"EventTypes": ""}
 # With this scope, CloudFormation has to change the scope and the filter together.
