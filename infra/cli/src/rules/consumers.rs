@@ -157,31 +157,52 @@ impl Doctor<'_> {
     }
 
     fn check_retention(&mut self, function: &Function, queue: &Queue) {
-        let stated = function.setting(Setting::MaxReceiveCount).and_then(|count| count.parse::<u32>().ok());
-        if let Some(actual) = queue.max_receive_count {
-            if stated.is_some_and(|stated| stated != actual) {
-                self.report(
-                    "receive-count-setting",
-                    function.owner(),
-                    format!("MAX_RECEIVE_COUNT is not {actual}, the queue's maxReceiveCount"),
-                    "the function cannot check at its start whether messages are retried long enough",
-                    format!("set MAX_RECEIVE_COUNT to {actual}"),
-                );
-            }
-            let hours = function
-                .setting(Setting::RetryHours)
-                .and_then(|hours| hours.parse().ok())
-                .unwrap_or(u64::from(oncebox::operations::DEFAULT_RETRY_HOURS));
-            if let Err(problem) = check_receive_count(Duration::from_secs(hours * 3600), queue.retention, actual) {
-                self.report(
-                    "receive-count",
-                    queue.name(),
-                    problem,
-                    "an outage moves messages to the dead-letter queue, or deletes them, before it is over",
-                    "change maxReceiveCount, and MAX_RECEIVE_COUNT with it",
-                );
-            }
+        self.check_max_receive_count(function, queue);
+        self.check_receive_time(queue);
+
+        let days = |time: Duration| u16::try_from(time.as_secs().div_ceil(DAY)).unwrap_or(u16::MAX);
+        let dead_letters = queue.dead_letters.as_ref().and_then(|arn| self.facts.queues.get(arn));
+        let stated = function.retention();
+        let actual = Retention {
+            queue: days(queue.retention),
+            dead_letter_queue: dead_letters.map_or(0, |queue| days(queue.retention)),
+            ..stated
+        };
+        self.check_queue_retention(function, queue, stated, actual);
+        if function.setting(Setting::InboxTable).is_some() {
+            self.check_inbox_window(function, stated, actual);
         }
+    }
+
+    fn check_max_receive_count(&mut self, function: &Function, queue: &Queue) {
+        let Some(actual) = queue.max_receive_count else { return };
+        let stated = function.setting(Setting::MaxReceiveCount).and_then(|count| count.parse::<u32>().ok());
+        if stated.is_some_and(|stated| stated != actual) {
+            self.report(
+                "receive-count-setting",
+                function.owner(),
+                format!("MAX_RECEIVE_COUNT is not {actual}, the queue's maxReceiveCount"),
+                "the function cannot check at its start whether messages are retried long enough",
+                format!("set MAX_RECEIVE_COUNT to {actual}"),
+            );
+        }
+
+        let hours = function
+            .setting(Setting::RetryHours)
+            .and_then(|hours| hours.parse().ok())
+            .unwrap_or(u64::from(oncebox::operations::DEFAULT_RETRY_HOURS));
+        if let Err(problem) = check_receive_count(Duration::from_secs(hours * 3600), queue.retention, actual) {
+            self.report(
+                "receive-count",
+                queue.name(),
+                problem,
+                "an outage moves messages to the dead-letter queue, or deletes them, before it is over",
+                "change maxReceiveCount, and MAX_RECEIVE_COUNT with it",
+            );
+        }
+    }
+
+    fn check_receive_time(&mut self, queue: &Queue) {
         let deliveries = queue.max_receive_count.unwrap_or_default();
         if queue.visibility_timeout.saturating_mul(deliveries) > queue.retention {
             self.report(
@@ -192,14 +213,9 @@ impl Doctor<'_> {
                 "shorten the function's timeout and the queue's VisibilityTimeout",
             );
         }
-        let days = |time: Duration| u16::try_from(time.as_secs().div_ceil(DAY)).unwrap_or(u16::MAX);
-        let dead_letters = queue.dead_letters.as_ref().and_then(|arn| self.facts.queues.get(arn));
-        let stated = function.retention();
-        let actual = Retention {
-            queue: days(queue.retention),
-            dead_letter_queue: dead_letters.map_or(0, |queue| days(queue.retention)),
-            ..stated
-        };
+    }
+
+    fn check_queue_retention(&mut self, function: &Function, queue: &Queue, stated: Retention, actual: Retention) {
         if actual.queue < stated.queue {
             self.report(
                 "queue-retention",
@@ -209,9 +225,9 @@ impl Doctor<'_> {
                 format!("set MessageRetentionPeriod to {}", u64::from(stated.queue) * DAY),
             );
         }
-        if function.setting(Setting::InboxTable).is_none() {
-            return;
-        }
+    }
+
+    fn check_inbox_window(&mut self, function: &Function, stated: Retention, actual: Retention) {
         if let Err(problem) = actual.check() {
             self.report(
                 "inbox-window",

@@ -15,17 +15,32 @@ use crate::deployment::system::{Function, Setting};
 impl Doctor<'_> {
     /// Checks how events come into a queue.
     pub(super) fn check_source(&mut self, consumer: &Function, queue: &Queue) {
-        let routes = self.routes();
-        let addresses: BTreeSet<&str> = routes.iter().flat_map(Routes::all).map(Destination::address).collect();
         let own = self.facts.subscriptions.all.iter().filter(|one| one.queue == queue.arn);
         let own: Vec<_> = own.cloned().collect();
+        if own.is_empty() {
+            self.check_unsubscribed_queue(consumer, queue);
+        }
+
+        let others = self.facts.senders.subscriptions.iter().filter(|one| one.queue == queue.arn);
+        let all: Vec<_> = own.into_iter().chain(others.cloned()).collect();
+        for subscription in &all {
+            self.check_subscription(queue, subscription);
+        }
+        self.check_denied_topics(queue, &all);
+        self.check_queue_keys(queue, &all);
+    }
+
+    /// Reports a queue without a subscription, unless a route names it or another system can send to it.
+    fn check_unsubscribed_queue(&mut self, consumer: &Function, queue: &Queue) {
+        let routes = self.routes();
+        let addresses: BTreeSet<&str> = routes.iter().flat_map(Routes::all).map(Destination::address).collect();
         let is_direct = addresses.iter().any(|to| queue::is_at(&queue.arn, to));
         // Without an outbox, the events come from another system, and a queue can also get some from both.
         let is_known = !addresses.is_empty()
             && self.facts.subscriptions.remote.is_empty()
             && consumer.setting(Setting::ConsumedSources).is_none()
             && !has_other_sender(&queue.policy, &addresses);
-        if own.is_empty() && !is_direct && is_known {
+        if !is_direct && is_known {
             self.report(
                 "subscription",
                 queue.name(),
@@ -35,46 +50,43 @@ impl Doctor<'_> {
                      another system sends to the queue, name its source in CONSUMED_SOURCES"),
             );
         }
-        let others = self.facts.senders.subscriptions.iter().filter(|one| one.queue == queue.arn);
-        let own: Vec<_> = own.into_iter().chain(others.cloned()).collect();
-        for subscription in &own {
-            if subscription.topic.is_fifo() != queue.arn.is_fifo() {
-                self.report(
-                    "fifo-queue",
-                    queue.name(),
-                    format!("either it or {} is FIFO, but not both", queue::name(&subscription.topic)),
-                    "events lose their order, or are not delivered",
-                    "use a FIFO topic with a FIFO queue, or a standard topic with a standard queue",
-                );
-            }
-            if subscription.dead_letters.is_none() {
-                self.report(
-                    "subscription-dead-letters",
-                    queue.name(),
-                    format!("what it gets from {} has no dead-letter queue", queue::name(&subscription.sender)),
-                    "events that cannot be delivered are dropped",
-                    "add a RedrivePolicy to the subscription, or a DeadLetterConfig to the target of the rule",
-                );
-            }
-            // A rule with a role sends as that role.
-            if !subscription.has_role
-                && !allows(&queue.policy, "sqs:SendMessage", subscription.service(), Some(&subscription.sender))
-            {
-                self.report(
-                    "queue-policy",
-                    queue.name(),
-                    format!("its policy does not allow {} to send messages", queue::name(&subscription.sender)),
-                    "its consumer never gets an event",
-                    format!(
-                        "allow sqs:SendMessage to {}, with {} as aws:SourceArn",
-                        subscription.service(),
-                        subscription.sender
-                    ),
-                );
-            }
+    }
+
+    fn check_subscription(&mut self, queue: &Queue, subscription: &Subscription) {
+        if subscription.topic.is_fifo() != queue.arn.is_fifo() {
+            self.report(
+                "fifo-queue",
+                queue.name(),
+                format!("either it or {} is FIFO, but not both", queue::name(&subscription.topic)),
+                "events lose their order, or are not delivered",
+                "use a FIFO topic with a FIFO queue, or a standard topic with a standard queue",
+            );
         }
-        self.check_denied_topics(queue, &own);
-        self.check_queue_keys(queue, &own);
+        if subscription.dead_letters.is_none() {
+            self.report(
+                "subscription-dead-letters",
+                queue.name(),
+                format!("what it gets from {} has no dead-letter queue", queue::name(&subscription.sender)),
+                "events that cannot be delivered are dropped",
+                "add a RedrivePolicy to the subscription, or a DeadLetterConfig to the target of the rule",
+            );
+        }
+        // A rule with a role sends as that role.
+        if !subscription.has_role
+            && !allows(&queue.policy, "sqs:SendMessage", subscription.service(), Some(&subscription.sender))
+        {
+            self.report(
+                "queue-policy",
+                queue.name(),
+                format!("its policy does not allow {} to send messages", queue::name(&subscription.sender)),
+                "its consumer never gets an event",
+                format!(
+                    "allow sqs:SendMessage to {}, with {} as aws:SourceArn",
+                    subscription.service(),
+                    subscription.sender
+                ),
+            );
+        }
     }
 
     /// Reports the subscriptions that only the list of the whole account shows.
