@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use oncebox::event::MessageAttribute;
-use oncebox::operations::{CallState, PendingCall, PendingCalls, Quarantine};
+use oncebox::operations::{CallState, PendingCall, PendingCalls, Quarantine, Summary};
 use oncebox::quarantine::QuarantinedMessage;
 use oncebox::time::Deadline;
 
@@ -20,7 +20,7 @@ use crate::deployment::system::System;
 use crate::deployment::{audit, cases};
 use crate::failure::Failure;
 use crate::shell::Suggest;
-use crate::text::text;
+use crate::text::{Text, text};
 use crate::wording::count;
 
 #[derive(Debug, Clone, Args)]
@@ -53,28 +53,74 @@ pub(crate) async fn edit(
     operator: &dyn Operator,
     arguments: &Edit,
 ) -> Result<Done, Failure> {
-    let found = cases::find(aws, system, &arguments.event, arguments.consumer.as_deref()).await?;
-    let (table, summary) = match found.as_slice() {
-        [] => return Err(not_in_quarantine(system, &arguments.event)),
-        [one] => one,
-        _ => {
-            return Err(Failure::Usage(text!(
-                "the event is in quarantine several times; choose one with --consumer, or by its message id: {}",
-                found.iter().map(|(_, one)| &*one.message_id).collect::<Vec<_>>().join(", ")
-            )));
-        }
-    };
+    let (table, summary) = find_one(aws, system, arguments).await?;
     let quarantine = Quarantine::new(aws.database.clone(), table.as_str());
     let entry = quarantine.load(&summary.key).await?.ok_or_else(|| not_in_quarantine(system, &arguments.event))?;
     // Where it is sent is checked by the redrive.
     owners(system, &entry)?;
-    let mut message = entry.message.clone();
+
+    let message = edited(operator, arguments, &entry.message)?;
+    body::check(&message)?;
+
+    // Also with the same body, because a decoder can read the id from an attribute.
+    let lost_call = lost_call(aws, system, &entry.message, &message.body).await?;
+    if let Some((_, call)) = &lost_call {
+        let problem = format!("{} may have carried out the call of the event that failed", call.provider);
+        let state = call.state(aws.database.now());
+        if !summary.has_several_events() || state == CallState::InProgress {
+            let remedy = remedy_for_call(system, &arguments.event, &message.owner, state);
+            return Err(Failure::Usage(text!("{problem}, so its id and data cannot be edited; ") + remedy));
+        }
+        operator
+            .tell(&text!("{problem}; this edit discards that event, so the new body must not have it under any id"));
+    }
+
+    let mut done = Done { action: "edit", selected: 1, is_dry_run: arguments.writing.dry_run, ..Done::default() };
+    if let Some((line, column)) = body::json_mistake(&entry.message.body, &message.body) {
+        operator.tell(&text!("warning: the new body is not valid JSON at line {line}, column {column}"));
+        done.broken_json = 1;
+    }
+    if !arguments.writing.proceed(operator, question(&entry.message, &message))? {
+        return Ok(done);
+    }
+
+    audit::record_repair(aws, &table, &entry, &aws.user().await?, "edit").await?;
+    let deadline = Deadline::after(aws.database.now(), TIMEOUT);
+    // The call ends first. If the command stops in between, the entry still has the event, and the edit can be repeated.
+    if let Some((calls, call)) = lost_call {
+        calls.discard_call(&call, deadline).await.map_err(Failure::of("discard the call of the removed event"))?;
+    }
+    quarantine.replace(&entry, &message, deadline).await?;
+    Ok(Done { done: 1, ..done })
+}
+
+/// Returns the table and the summary of the only message that the arguments name.
+async fn find_one(aws: &Aws, system: &System, arguments: &Edit) -> Result<(String, Summary), Failure> {
+    let found = cases::find(aws, system, &arguments.event, arguments.consumer.as_deref()).await?;
+    match found.as_slice() {
+        [] => Err(not_in_quarantine(system, &arguments.event)),
+        [one] => Ok(one.clone()),
+        _ => Err(Failure::Usage(text!(
+            "the event is in quarantine several times; choose one with --consumer, or by its message id: {}",
+            found.iter().map(|(_, one)| &*one.message_id).collect::<Vec<_>>().join(", ")
+        ))),
+    }
+}
+
+/// Returns the message with its new body and attributes, or an error if nothing has changed.
+fn edited(
+    operator: &dyn Operator,
+    arguments: &Edit,
+    original: &QuarantinedMessage,
+) -> Result<QuarantinedMessage, Failure> {
+    let mut message = original.clone();
     let edited = match &arguments.file {
         Some(file) => read_body(file)?,
         None if arguments.attributes.is_empty() => operator.edit(&message.body)?,
         None => message.body,
     };
-    message.body = body::without_new_mark(&entry.message.body, &edited).to_owned();
+    message.body = body::without_new_mark(&original.body, &edited).to_owned();
+
     if !arguments.attributes.is_empty() && !message.destinations.is_empty() {
         return Err(Failure::Usage("an outbox row takes its message attributes from its body, so edit that".into()));
     }
@@ -84,49 +130,23 @@ pub(crate) async fn edit(
             value => message.attributes.insert(name.clone(), MessageAttribute::string(value)),
         };
     }
-    let is_same_body = message.body.trim_end() == entry.message.body.trim_end();
-    if is_same_body && message.attributes == entry.message.attributes {
+
+    if has_same_body(original, &message) && message.attributes == original.attributes {
         return Err(Failure::Usage("the body is the same as before, so nothing was done".into()));
     }
-    body::check(&message)?;
-    // Also with the same body, because a decoder can read the id from an attribute.
-    let lost_call = lost_call(aws, system, &entry.message, &message.body).await?;
-    if let Some((_, call)) = &lost_call {
-        let problem = format!("{} may have carried out the call of the event that failed", call.provider);
-        let state = call.state(aws.database.now());
-        if !summary.has_several_events() || state == CallState::InProgress {
-            let remedy = if state == CallState::Unconfirmed {
-                let resolve = Suggest::ResolveWithoutRedrive.of(&arguments.event, &system.scope);
-                text!("ask it, and if it did not, first type: ") + resolve.option("consumer", &message.owner)
-            } else {
-                text!("see what to do with: ") + Suggest::Trace.of(&arguments.event, &system.scope)
-            };
-            return Err(Failure::Usage(text!("{problem}, so its id and data cannot be edited; ") + remedy));
-        }
-        operator
-            .tell(&text!("{problem}; this edit discards that event, so the new body must not have it under any id"));
-    }
-    let question = if is_same_body {
+    Ok(message)
+}
+
+fn has_same_body(original: &QuarantinedMessage, edited: &QuarantinedMessage) -> bool {
+    edited.body.trim_end() == original.body.trim_end()
+}
+
+fn question(original: &QuarantinedMessage, edited: &QuarantinedMessage) -> String {
+    if has_same_body(original, edited) {
         "Change the attributes of the message in quarantine?".to_owned()
     } else {
-        format!("Replace the body in quarantine, {}, with the new one?", count(entry.message.body.len(), "byte"))
-    };
-    let mut done = Done { action: "edit", selected: 1, is_dry_run: arguments.writing.dry_run, ..Done::default() };
-    if let Some((line, column)) = body::json_mistake(&entry.message.body, &message.body) {
-        operator.tell(&text!("warning: the new body is not valid JSON at line {line}, column {column}"));
-        done.broken_json = 1;
+        format!("Replace the body in quarantine, {}, with the new one?", count(original.body.len(), "byte"))
     }
-    if !arguments.writing.proceed(operator, &question)? {
-        return Ok(done);
-    }
-    audit::record_repair(aws, table, &entry, &aws.user().await?, "edit").await?;
-    let deadline = Deadline::after(aws.database.now(), TIMEOUT);
-    // The call ends first. If the command stops in between, the entry still has the event, and the edit can be repeated.
-    if let Some((calls, call)) = lost_call {
-        calls.discard_call(&call, deadline).await.map_err(Failure::of("discard the call of the removed event"))?;
-    }
-    quarantine.replace(&entry, &message, deadline).await?;
-    Ok(Done { done: 1, ..done })
 }
 
 /// Reads the file with a new body.
@@ -147,4 +167,14 @@ async fn lost_call(
     let edited = calls.find(&QuarantinedMessage::new(&message.owner, message.reason, "", body)).await;
     let is_kept = edited.is_ok_and(|found| found.idempotency_key == call.idempotency_key);
     Ok((!is_kept).then_some((calls, call)))
+}
+
+/// Says what to do about a call that prevents the edit of its event.
+fn remedy_for_call(system: &System, event: &str, consumer: &str, state: CallState) -> Text {
+    if state == CallState::Unconfirmed {
+        let resolve = Suggest::ResolveWithoutRedrive.of(event, &system.scope);
+        text!("ask it, and if it did not, first type: ") + resolve.option("consumer", consumer)
+    } else {
+        text!("see what to do with: ") + Suggest::Trace.of(event, &system.scope)
+    }
 }

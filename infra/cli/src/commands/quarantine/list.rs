@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use oncebox::operations::Summary;
 use oncebox::quarantine::Reason;
 use serde::Serialize;
 
@@ -65,6 +66,15 @@ pub(crate) struct Message {
     pub(crate) detail: String,
 }
 
+/// What is collected of all selected messages, also of those beyond the limit.
+#[derive(Default)]
+struct Totals {
+    /// By consumer, reason and event type.
+    groups: BTreeMap<(String, String, String), Group>,
+    /// `None` until the first message.
+    saved: Option<SavedList>,
+}
+
 /// Lists messages, and saves the list of all of them for an action. Reads `max_rows` of each table.
 pub(crate) async fn list(
     aws: &Aws,
@@ -73,12 +83,12 @@ pub(crate) async fn list(
     limit: usize,
     max_rows: usize,
 ) -> Result<List, Failure> {
+    // The index can lack the bodies, so a search through all of them reads the table itself.
+    let reads_table = filter.text.contains.is_some() && filter.consumer.is_none() && max_rows == usize::MAX;
     let mut list = List { scope: system.scope.clone(), filter: filter.clone(), ..List::default() };
-    let mut groups: BTreeMap<(String, String, String), Group> = BTreeMap::new();
-    let mut saved: Option<SavedList> = None;
+    let mut totals = Totals::default();
+
     for (table, quarantine) in system.quarantines(aws) {
-        // The index can lack the bodies, so a search through all of them reads the table itself.
-        let reads_table = filter.text.contains.is_some() && filter.consumer.is_none() && max_rows == usize::MAX;
         let mut reader = if reads_table {
             Reader::scan(aws, &table).showing("messages in quarantine")
         } else {
@@ -88,32 +98,9 @@ pub(crate) async fn list(
             for entry in select(&quarantine, filter, rows).await? {
                 let case = Case::new(system, &table, &entry);
                 list.has_several_events |= case.has_several_events;
-                match &mut saved {
-                    Some(saved) => saved.add(&case)?,
-                    none => none.insert(SavedList::create(aws)?).add(&case)?,
-                }
-                let key = (case.owner.clone(), case.reason.clone(), entry.event_type.clone());
-                let group = groups.entry(key).or_insert_with(|| Group {
-                    consumer: case.owner.clone(),
-                    reason: case.reason.clone(),
-                    event_type: entry.event_type.clone(),
-                    first_failed_at: entry.first_failed_at,
-                    example: entry.detail.clone(),
-                    ..Group::default()
-                });
-                group.messages += 1;
-                group.first_failed_at = group.first_failed_at.min(entry.first_failed_at);
-                group.last_failed_at = group.last_failed_at.max(entry.last_failed_at);
+                totals.add(aws, &case, &entry)?;
                 if reads_table || list.messages.len() < limit {
-                    list.messages.push(Message {
-                        id: case.id,
-                        consumer: case.owner,
-                        reason: case.reason,
-                        event_type: entry.event_type,
-                        aggregate_id: entry.aggregate_id,
-                        last_failed_at: entry.last_failed_at,
-                        detail: entry.detail,
-                    });
+                    list.messages.push(Message::new(case, entry));
                 }
             }
             if reads_table {
@@ -128,19 +115,64 @@ pub(crate) async fn list(
         let all = Suggest::ListQuarantine.within(&system.scope).options(filter.options());
         aws.gaps.add(text!("only the first messages in quarantine were read; this lists all: ") + all);
     }
-    list.groups = groups.into_values().collect();
+
+    list.groups = totals.groups.into_values().collect();
     list.groups.sort_by_key(|group| std::cmp::Reverse(group.messages));
-    if let Some(saved) = saved {
+    if let Some(saved) = totals.saved {
         list.total = saved.length;
         list.list = Some(saved.finish()?);
-    } else if let Some(name) = &filter.consumer
-        && !system.functions.iter().any(|function| function.owner() == name)
-    {
-        let names: BTreeSet<&str> = system.functions.iter().map(Function::owner).collect();
-        let names = names.into_iter().collect::<Vec<_>>().join(", ");
-        return Err(Failure::Usage(text!("no function of the system is {name:?}; it has {names}")));
+    } else if let Some(name) = &filter.consumer {
+        check_owner(system, name)?;
     }
     Ok(list)
+}
+
+/// Refuses a name that no function has, because an empty list would hide the mistake.
+fn check_owner(system: &System, name: &str) -> Result<(), Failure> {
+    let names: BTreeSet<&str> = system.functions.iter().map(Function::owner).collect();
+    if names.contains(name) {
+        return Ok(());
+    }
+    let names = names.into_iter().collect::<Vec<_>>().join(", ");
+    Err(Failure::Usage(text!("no function of the system is {name:?}; it has {names}")))
+}
+
+impl Totals {
+    /// Saves a message in the list, and counts it in its group.
+    fn add(&mut self, aws: &Aws, case: &Case, entry: &Summary) -> Result<(), Failure> {
+        match &mut self.saved {
+            Some(saved) => saved.add(case)?,
+            none => none.insert(SavedList::create(aws)?).add(case)?,
+        }
+
+        let key = (case.owner.clone(), case.reason.clone(), entry.event_type.clone());
+        let group = self.groups.entry(key).or_insert_with(|| Group {
+            consumer: case.owner.clone(),
+            reason: case.reason.clone(),
+            event_type: entry.event_type.clone(),
+            first_failed_at: entry.first_failed_at,
+            example: entry.detail.clone(),
+            ..Group::default()
+        });
+        group.messages += 1;
+        group.first_failed_at = group.first_failed_at.min(entry.first_failed_at);
+        group.last_failed_at = group.last_failed_at.max(entry.last_failed_at);
+        Ok(())
+    }
+}
+
+impl Message {
+    fn new(case: Case, entry: Summary) -> Self {
+        Self {
+            id: case.id,
+            consumer: case.owner,
+            reason: case.reason,
+            event_type: entry.event_type,
+            aggregate_id: entry.aggregate_id,
+            last_failed_at: entry.last_failed_at,
+            detail: entry.detail,
+        }
+    }
 }
 
 impl List {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
 use oncebox::http::Response;
-use oncebox::operations::{Quarantine, Resolution};
+use oncebox::operations::{Entry, PendingCall, PendingCalls, Quarantine, Resolution};
 use oncebox::time::Deadline;
 
 use super::body::BYTE_ORDER_MARK;
@@ -60,6 +60,16 @@ pub(crate) struct Resolve {
     pub(crate) writing: Writing,
 }
 
+/// A pending call, with the messages in quarantine that wait for it.
+struct CallToResolve {
+    /// The consumer that has started the call.
+    owner: String,
+    calls: PendingCalls,
+    call: PendingCall,
+    /// Each message with the name of its table.
+    entries: Vec<(String, Quarantine, Entry)>,
+}
+
 /// Records what a provider did with a call, and redrives the message.
 pub(crate) async fn resolve(
     aws: &Aws,
@@ -71,6 +81,42 @@ pub(crate) async fn resolve(
         Some(file) => read_response(file)?,
         None => arguments.body.clone(),
     };
+    let found = find_call(aws, system, arguments).await?;
+    let (question, resolution) = decide(system, arguments, &found, body)?;
+    let CallToResolve { calls, call, entries, .. } = found;
+    call.check_resolution(&resolution, aws.database.now())
+        .map_err(|error| Failure::Failed(error.to_string().into()))?;
+
+    let selected = entries.len();
+    let mut done = Done { action: "resolve", selected, is_dry_run: arguments.writing.dry_run, ..Done::default() };
+    if !arguments.writing.proceed(operator, &question)? {
+        return Ok(done);
+    }
+
+    let user = aws.user().await?;
+    let action = match resolution {
+        Resolution::Executed(_) => "resolve as executed",
+        Resolution::Refused => "resolve as refused",
+        _ => "resolve as not executed",
+    };
+    for (table, _, entry) in &entries {
+        audit::record_repair(aws, table, entry, &user, action).await?;
+    }
+
+    let deadline = Deadline::after(aws.database.now(), TIMEOUT);
+    // After a crash between the two, the message is still in quarantine, and a redrive is enough.
+    calls.resolve(&call, resolution, deadline).await.map_err(Failure::of("resolve the call"))?;
+    if arguments.no_redrive {
+        return Ok(Done { done: selected, is_held: true, ..done });
+    }
+    for (_, quarantine, entry) in &entries {
+        done.add(redrive(aws, &replay_for(aws, system, entry, false)?, quarantine, entry, deadline).await?);
+    }
+    Ok(done)
+}
+
+/// Returns the only call that the event's messages have started.
+async fn find_call(aws: &Aws, system: &System, arguments: &Resolve) -> Result<CallToResolve, Failure> {
     let (event, mut keys) = (&arguments.event, BTreeSet::new());
     let (mut entries, mut found) = (Vec::new(), None);
     for (table, summary) in cases::find(aws, system, event, arguments.consumer.as_deref()).await? {
@@ -78,6 +124,7 @@ pub(crate) async fn resolve(
         let Some(entry) = quarantine.load(&summary.key).await? else { continue };
         let Some(call) = pending_call(aws, system, &entry.message).await? else { continue };
         check_origin(system, &entry)?;
+
         // Copies of an event share their call.
         let (owner, ..) = found.get_or_insert((summary.owner.clone(), call));
         if *owner != summary.owner {
@@ -90,58 +137,44 @@ pub(crate) async fn resolve(
         }
         entries.push((table, quarantine, entry));
     }
+
     let Some((owner, (calls, call))) = found else {
         let trace = Suggest::Trace.of(event, &system.scope);
         return Err(Failure::Usage(text!("{event} has no call to resolve; see what to do with: ") + trace));
     };
-    let (question, resolution) = if arguments.executed {
+    Ok(CallToResolve { owner, calls, call, entries })
+}
+
+/// Returns the question for the operator, and the resolution that the arguments ask for.
+fn decide(
+    system: &System,
+    arguments: &Resolve,
+    found: &CallToResolve,
+    body: String,
+) -> Result<(String, Resolution), Failure> {
+    let CallToResolve { owner, call, .. } = found;
+    if arguments.executed {
         let response = Response::new(arguments.status, body);
         let question = format!("{} carried out the call with status {}?", call.provider, arguments.status);
-        (question, Resolution::Executed(response))
+        Ok((question, Resolution::Executed(response)))
     } else if arguments.refused {
         let question = format!("{} refused the call and did nothing, and {owner} may send it again?", call.provider);
-        (question, Resolution::Refused)
+        Ok((question, Resolution::Refused))
     } else if let Some(response) = &call.response {
         // Perhaps a colleague has resolved it.
-        let redrive = Suggest::Redrive.of(event, &system.scope).option("consumer", &owner);
-        return Err(Failure::Usage(
+        let redrive = Suggest::Redrive.of(&arguments.event, &system.scope).option("consumer", owner);
+        Err(Failure::Usage(
             text!(
                 "{} carried out the call with status {}, so it is not sent again; if that response is a refusal, use --refused \
                  instead of --not-executed, but {NEVER_IF_PENDING}; to process the event with this response, type: ",
                 call.provider,
                 response.status(),
             ) + redrive,
-        ));
+        ))
     } else {
         let question = format!("{} did not carry out the call, and {owner} may send it?", call.provider);
-        (question, Resolution::NotExecuted)
-    };
-    call.check_resolution(&resolution, aws.database.now())
-        .map_err(|error| Failure::Failed(error.to_string().into()))?;
-    let selected = entries.len();
-    let mut done = Done { action: "resolve", selected, is_dry_run: arguments.writing.dry_run, ..Done::default() };
-    if !arguments.writing.proceed(operator, &question)? {
-        return Ok(done);
+        Ok((question, Resolution::NotExecuted))
     }
-    let user = aws.user().await?;
-    let action = match resolution {
-        Resolution::Executed(_) => "resolve as executed",
-        Resolution::Refused => "resolve as refused",
-        _ => "resolve as not executed",
-    };
-    for (table, _, entry) in &entries {
-        audit::record_repair(aws, table, entry, &user, action).await?;
-    }
-    let deadline = Deadline::after(aws.database.now(), TIMEOUT);
-    // After a crash between the two, the message is still in quarantine, and a redrive is enough.
-    calls.resolve(&call, resolution, deadline).await.map_err(Failure::of("resolve the call"))?;
-    if arguments.no_redrive {
-        return Ok(Done { done: selected, is_held: true, ..done });
-    }
-    for (_, quarantine, entry) in &entries {
-        done.add(redrive(aws, &replay_for(aws, system, entry, false)?, quarantine, entry, deadline).await?);
-    }
-    Ok(done)
 }
 
 /// Reads the body of a response. An empty file is refused, because a failed download leaves one.
