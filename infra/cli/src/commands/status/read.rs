@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::stream::{self, StreamExt};
+use oncebox::dynamodb::Item;
 use oncebox::operations::StoredEvent;
 
 use super::concerns::Health;
@@ -23,6 +24,17 @@ use crate::wording;
 
 /// Failed events of a consumer that are looked up in its inbox.
 const MAX_CHECKED: usize = 20;
+
+/// The unpublished rows of an outbox. [`Outbox`] explains the fields.
+#[derive(Default)]
+struct Backlog {
+    unpublished: usize,
+    has_more: bool,
+    /// When the oldest event was written, with its id and its entity.
+    oldest: Option<(i64, (String, String))>,
+    unreadable: usize,
+    first_unreadable: Option<String>,
+}
 
 pub(crate) async fn run(aws: &Aws, system: &System) -> Health {
     let metrics = aws.gaps.note(Metrics::read(aws, system).await);
@@ -60,53 +72,12 @@ pub(crate) async fn with_metrics(aws: &Aws, system: &System, metrics: Option<&Me
 }
 
 async fn outbox(aws: &Aws, system: &System, metrics: Option<&Metrics>, table: &str) -> Result<Outbox, Failure> {
-    // Where published events are kept, this index has the others.
-    let index = (system.keep_days(table) > 0).then_some("pending");
-    let mut reader = Reader::scan(aws, table).index(index).max_rows(MAX_COUNTED).showing("unpublished events");
-    let (mut unpublished, mut oldest) = (0, None);
-    let (mut unreadable, mut first_unreadable) = (0, None);
-    while let Some(rows) = reader.next().await.map_err(Failure::of(format!("read the outbox {table}")))? {
-        for item in rows.iter().filter(|item| !is_published(item)) {
-            let Some(event) = StoredEvent::read(item) else {
-                unreadable += 1;
-                let key =
-                    ["pk", "sk"].map(|name| item.get(name).and_then(|value| value.as_s().ok()).map_or("", |key| key));
-                first_unreadable.get_or_insert_with(|| key.join(" "));
-                continue;
-            };
-            unpublished += 1;
-            // The row of another program can have no time.
-            let written = Some((event.created_at, (event.event_id, event.aggregate))).filter(|(at, _)| *at > 0);
-            oldest = oldest.into_iter().chain(written).min();
-        }
-    }
-    let has_more = !reader.is_complete();
-    if has_more {
-        let remedy = match index {
-            Some(_) => text!("this counts all: ") + Suggest::Reconcile.within(&system.scope),
-            None => "see the sweeper's metric BacklogAge".into(),
-        };
-        aws.gaps.add(text!("the backlog of {table} is too large to count, so older events can wait; ") + remedy);
+    let Backlog { unpublished, has_more, oldest, unreadable, first_unreadable } = backlog(aws, system, table).await?;
+    let mut relays = Vec::new();
+    for function in system.relays(table) {
+        relays.push(relay(aws, system, metrics, table, function).await?);
     }
 
-    let mut relays = Vec::new();
-    for relay in system.relays(table) {
-        let (mut failure_queue, mut dead_letters, mut missing_queues) = (String::new(), 0, Vec::new());
-        let destinations = relay.mappings.iter().filter_map(|mapping| mapping.failure_destination.as_ref());
-        // Lambda can also send them to a topic or a bucket.
-        for arn in destinations.filter(|arn| arn.is_queue()) {
-            queue::name(arn).clone_into(&mut failure_queue);
-            dead_letters += read_queue(aws, system, arn, &mut missing_queues).await?.waiting;
-        }
-        relays.push(Relay {
-            name: relay.name.clone(),
-            is_paused: relay.mappings.iter().filter(|one| one.reads_table(table)).all(Mapping::is_disabled),
-            lag_millis: metrics.and_then(|metrics| metrics.latest(Metric::StreamLag, &relay.name)),
-            failure_queue,
-            dead_letters,
-            missing_queues,
-        });
-    }
     let (oldest, oldest_event) = oldest.unzip();
     let (oldest_event, oldest_aggregate) = oldest_event.unzip();
     let oldest_seconds = oldest.map(|at| wording::age(at, aws.database.now()).as_secs()).unwrap_or_default();
@@ -121,6 +92,66 @@ async fn outbox(aws: &Aws, system: &System, metrics: Option<&Metrics>, table: &s
         unreadable,
         first_unreadable,
         relays,
+    })
+}
+
+/// Counts the unpublished rows of an outbox, and notes a gap if there are too many.
+async fn backlog(aws: &Aws, system: &System, table: &str) -> Result<Backlog, Failure> {
+    // Where published events are kept, this index has the others.
+    let index = (system.keep_days(table) > 0).then_some("pending");
+    let mut reader = Reader::scan(aws, table).index(index).max_rows(MAX_COUNTED).showing("unpublished events");
+    let mut backlog = Backlog::default();
+    while let Some(rows) = reader.next().await.map_err(Failure::of(format!("read the outbox {table}")))? {
+        rows.iter().filter(|item| !is_published(item)).for_each(|item| backlog.add(item));
+    }
+
+    backlog.has_more = !reader.is_complete();
+    if backlog.has_more {
+        let remedy = match index {
+            Some(_) => text!("this counts all: ") + Suggest::Reconcile.within(&system.scope),
+            None => "see the sweeper's metric BacklogAge".into(),
+        };
+        aws.gaps.add(text!("the backlog of {table} is too large to count, so older events can wait; ") + remedy);
+    }
+    Ok(backlog)
+}
+
+impl Backlog {
+    fn add(&mut self, item: &Item) {
+        let Some(event) = StoredEvent::read(item) else {
+            self.unreadable += 1;
+            let key = ["pk", "sk"].map(|name| item.get(name).and_then(|value| value.as_s().ok()).map_or("", |key| key));
+            self.first_unreadable.get_or_insert_with(|| key.join(" "));
+            return;
+        };
+        self.unpublished += 1;
+        // The row of another program can have no time.
+        let written = Some((event.created_at, (event.event_id, event.aggregate))).filter(|(at, _)| *at > 0);
+        self.oldest = self.oldest.take().into_iter().chain(written).min();
+    }
+}
+
+async fn relay(
+    aws: &Aws,
+    system: &System,
+    metrics: Option<&Metrics>,
+    table: &str,
+    relay: &Function,
+) -> Result<Relay, Failure> {
+    let (mut failure_queue, mut dead_letters, mut missing_queues) = (String::new(), 0, Vec::new());
+    let destinations = relay.mappings.iter().filter_map(|mapping| mapping.failure_destination.as_ref());
+    // Lambda can also send them to a topic or a bucket.
+    for arn in destinations.filter(|arn| arn.is_queue()) {
+        queue::name(arn).clone_into(&mut failure_queue);
+        dead_letters += read_queue(aws, system, arn, &mut missing_queues).await?.waiting;
+    }
+    Ok(Relay {
+        name: relay.name.clone(),
+        is_paused: relay.mappings.iter().filter(|one| one.reads_table(table)).all(Mapping::is_disabled),
+        lag_millis: metrics.and_then(|metrics| metrics.latest(Metric::StreamLag, &relay.name)),
+        failure_queue,
+        dead_letters,
+        missing_queues,
     })
 }
 
