@@ -7,7 +7,7 @@ use oncebox::restore::Doubt;
 use super::screen::{DRY_RUN, Print, Screen};
 use crate::commands::replay::Forecast;
 use crate::commands::report::Report;
-use crate::commands::restore::{Discarded, Doubtful, Kind, Loss, Restored, UsedTable, Waiting};
+use crate::commands::restore::{Discarded, Doubtful, Kind, Loss, Restored, Tables, UsedTable, Waiting};
 use crate::shell::Suggest;
 use crate::text::text;
 use crate::wording::{self, count};
@@ -20,91 +20,52 @@ const NOT_REPAIRED: &str =
 
 impl Print for Restored {
     fn print(&self, screen: &mut Screen) {
-        let rows = self.tables.tables.iter().map(|UsedTable { function, table, backup_at, is_new }| {
-            let age = is_new.map_or("unknown", |is_new| if is_new { "after the backup" } else { "before the backup" });
-            [function.clone(), wording::time(*backup_at), table.clone(), age.to_owned()]
-        });
-        screen.table(["FUNCTION WITH THE SPAN", "BACKUP (UTC)", "TABLE", "CREATED"], rows);
-        let events = count(self.events, "lost event");
-        let selected: usize = self.forecasts.iter().map(|one| one.events).sum();
-        screen.line(match self.redone {
-            _ if self.events == 0 => "No kept event is left to redo.".to_owned(),
-            Some(redone) => format!("{redone} of {events} redone, or marked as done."),
-            None if selected < self.events => format!("The restore has {events}, and you have selected {selected}:"),
-            None => format!("The restore has {events}:"),
-        });
-        let rows = self.forecasts.iter().map(|Forecast { consumer, result, events, example }| {
-            [consumer.clone(), result.replace('_', " "), events.to_string(), example.clone()]
-        });
-        screen.table(["CONSUMER", "RESULT", "EVENTS", "EXAMPLE"], rows);
-        let losses = Vec::from_iter(self.losses.iter().filter(|loss| loss.is_open()));
-        print_losses(screen, &losses);
-        if losses.len() < self.losses.len() {
-            let requests =
-                self.losses.iter().filter(|loss| !loss.is_open() && matches!(loss.kind, Kind::Request)).count();
-            let writes = self.losses.len() - losses.len() - requests;
-            screen.line(format!("Accepted losses: {} and {}.", count(writes, "write"), count(requests, "request")));
-        }
-        // Those that need an operator now come first.
-        let mut waiting: Vec<&Waiting> = self.waiting.iter().collect();
-        waiting.sort_by_key(|event| event.behind.is_some() || event.reason == "depends");
-        let rows = waiting.iter().take(MAX_LISTED).map(|event| {
-            let Waiting { consumer, event_id, aggregate, committed_at, reason, behind, .. } = event;
-            let name = reason.replace('_', " ");
-            let reason = match behind {
-                Some(earlier) if earlier == event_id && *reason == "behind" => {
-                    "behind another consumer's copy".to_owned()
-                }
-                Some(earlier) if earlier == event_id => format!("{name}, behind another consumer's copy"),
-                Some(earlier) if *reason == "behind" => format!("behind {earlier}"),
-                Some(earlier) => format!("{name}, behind {earlier}"),
-                None => name,
-            };
-            [wording::time(*committed_at), consumer.clone(), event_id.clone(), aggregate.clone(), reason]
-        });
-        screen.table(["COMMITTED (UTC)", "CONSUMER", "EVENT", "ENTITY", "WAITS"], rows);
-        let reasons: BTreeSet<String> = waiting.iter().take(MAX_LISTED).filter_map(|event| why(event)).collect();
-        screen.list("Why", reasons);
-        screen.list(
-            "Where to look",
-            BTreeSet::from_iter(waiting.iter().take(MAX_LISTED).filter_map(|event| written_tables(event))),
-        );
-        if self.waiting.iter().any(|event| event.reason == "edge") {
-            screen.line("To decide many edges at once, see docs/how-to/restore.md#decide-the-events-at-the-edge");
-        }
-        if has_question_beside_an_edge(&self.waiting) {
-            screen.line("An event can need the writes of one at the edge. First give --done to all edge events whose writes the tables have. Only then give --lost once, without --event.");
-        } else if has_question_after_another(&self.waiting) {
-            screen.line("First decide the oldest event whose cause you know. The others may only lack its writes.");
-        }
-        if self.waiting.iter().any(|event| event.reason == "differs") {
-            screen.line("If events differ because you have corrected their handler, add --accept and their --type.");
-        }
+        let open_losses = Vec::from_iter(self.losses.iter().filter(|loss| loss.is_open()));
+
+        print_tables(screen, &self.tables.tables);
+        print_forecasts(screen, self);
+        print_losses(screen, &open_losses);
+        print_accepted_losses(screen, &self.losses);
+        print_waiting(screen, &self.waiting);
+        print_how_to_decide(screen, &self.waiting);
         print_doubts(screen, &self.to_compare);
         print_discarded(screen, &self.discarded);
         screen.line(NOT_REPAIRED);
-        let gaps = self.tables.gaps.iter().filter(|gap| !gap.is_accepted);
-        screen.list("More can be lost; correct this, or add --accept-losses", gaps.map(|gap| gap.cause.clone()));
-        screen.list("Correct this", self.tables.problems.iter().cloned());
-        screen.list("Warnings", self.tables.warnings.iter().cloned());
-        if self.waiting.len().max(losses.len()).max(self.to_compare.len()).max(self.discarded.len()) > MAX_LISTED {
+        print_problems(screen, &self.tables);
+
+        if self.waiting.len().max(open_losses.len()).max(self.to_compare.len()).max(self.discarded.len()) > MAX_LISTED {
             screen.line("With --json, all events are listed.");
         }
         if self.is_dry_run {
             screen.line(DRY_RUN);
         } else if self.redone.is_some() && !self.needs_attention() {
-            let apis =
-                self.apis.iter().map(|name| text!("if you have stopped {name}, give it its earlier concurrency"));
-            let has_requests = self.losses.iter().any(|loss| matches!(loss.kind, Kind::Request));
-            let clients = has_requests.then(|| {
-                "tell the clients of the lost requests whether you have kept their writes, because a repeat gets status 410".into()
-            });
-            let compare = (!self.to_compare.is_empty())
-                .then(|| text!("check the items of the listed events, but copy no value that a bug has written"));
-            let resume = self.to_resume.iter().map(|consumer| Suggest::Resume.of(consumer, &self.scope).into());
-            screen.next(compare.into_iter().chain(resume).chain(apis).chain(clients));
+            print_next_steps(screen, self);
         }
     }
+}
+
+fn print_tables(screen: &mut Screen, tables: &[UsedTable]) {
+    let rows = tables.iter().map(|UsedTable { function, table, backup_at, is_new }| {
+        let age = is_new.map_or("unknown", |is_new| if is_new { "after the backup" } else { "before the backup" });
+        [function.clone(), wording::time(*backup_at), table.clone(), age.to_owned()]
+    });
+    screen.table(["FUNCTION WITH THE SPAN", "BACKUP (UTC)", "TABLE", "CREATED"], rows);
+}
+
+fn print_forecasts(screen: &mut Screen, report: &Restored) {
+    let events = count(report.events, "lost event");
+    let selected: usize = report.forecasts.iter().map(|one| one.events).sum();
+    screen.line(match report.redone {
+        _ if report.events == 0 => "No kept event is left to redo.".to_owned(),
+        Some(redone) => format!("{redone} of {events} redone, or marked as done."),
+        None if selected < report.events => format!("The restore has {events}, and you have selected {selected}:"),
+        None => format!("The restore has {events}:"),
+    });
+
+    let rows = report.forecasts.iter().map(|Forecast { consumer, result, events, example }| {
+        [consumer.clone(), result.replace('_', " "), events.to_string(), example.clone()]
+    });
+    screen.table(["CONSUMER", "RESULT", "EVENTS", "EXAMPLE"], rows);
 }
 
 fn print_losses(screen: &mut Screen, losses: &[&Loss]) {
@@ -134,6 +95,53 @@ fn print_losses(screen: &mut Screen, losses: &[&Loss]) {
         Kind::Event => "add the --system of an event in no outbox, or have such events sent again, oldest first, and resume their consumer; add --accept-losses only after that, because a late copy can overwrite newer events",
     });
     screen.list("No redo brings these back", BTreeSet::from_iter(advice).into_iter().map(str::to_owned));
+}
+
+fn print_accepted_losses(screen: &mut Screen, losses: &[Loss]) {
+    let accepted = Vec::from_iter(losses.iter().filter(|loss| !loss.is_open()));
+    if !accepted.is_empty() {
+        let requests = accepted.iter().filter(|loss| matches!(loss.kind, Kind::Request)).count();
+        let writes = accepted.len() - requests;
+        screen.line(format!("Accepted losses: {} and {}.", count(writes, "write"), count(requests, "request")));
+    }
+}
+
+fn print_waiting(screen: &mut Screen, waiting: &[Waiting]) {
+    // Those that need an operator now come first.
+    let mut listed: Vec<&Waiting> = waiting.iter().collect();
+    listed.sort_by_key(|event| event.behind.is_some() || event.reason == "depends");
+    listed.truncate(MAX_LISTED);
+
+    let rows = listed.iter().map(|event| {
+        let Waiting { consumer, event_id, aggregate, committed_at, reason, behind, .. } = event;
+        let name = reason.replace('_', " ");
+        let reason = match behind {
+            Some(earlier) if earlier == event_id && *reason == "behind" => "behind another consumer's copy".to_owned(),
+            Some(earlier) if earlier == event_id => format!("{name}, behind another consumer's copy"),
+            Some(earlier) if *reason == "behind" => format!("behind {earlier}"),
+            Some(earlier) => format!("{name}, behind {earlier}"),
+            None => name,
+        };
+        [wording::time(*committed_at), consumer.clone(), event_id.clone(), aggregate.clone(), reason]
+    });
+    screen.table(["COMMITTED (UTC)", "CONSUMER", "EVENT", "ENTITY", "WAITS"], rows);
+
+    screen.list("Why", BTreeSet::from_iter(listed.iter().filter_map(|event| why(event))));
+    screen.list("Where to look", BTreeSet::from_iter(listed.iter().filter_map(|event| written_tables(event))));
+}
+
+fn print_how_to_decide(screen: &mut Screen, waiting: &[Waiting]) {
+    if waiting.iter().any(|event| event.reason == "edge") {
+        screen.line("To decide many edges at once, see docs/how-to/restore.md#decide-the-events-at-the-edge");
+    }
+    if has_question_beside_an_edge(waiting) {
+        screen.line("An event can need the writes of one at the edge. First give --done to all edge events whose writes the tables have. Only then give --lost once, without --event.");
+    } else if has_question_after_another(waiting) {
+        screen.line("First decide the oldest event whose cause you know. The others may only lack its writes.");
+    }
+    if waiting.iter().any(|event| event.reason == "differs") {
+        screen.line("If events differ because you have corrected their handler, add --accept and their --type.");
+    }
 }
 
 fn print_discarded(screen: &mut Screen, events: &[Discarded]) {
@@ -167,6 +175,27 @@ fn print_doubts(screen: &mut Screen, events: &[Doubtful]) {
         format!("{name} ({}): {cause}", count(events.iter().filter(|event| event.reason == reason).count(), "event"))
     });
     screen.list("Their items can differ from the old tables; check them when no event waits", causes);
+}
+
+fn print_problems(screen: &mut Screen, tables: &Tables) {
+    let gaps = tables.gaps.iter().filter(|gap| !gap.is_accepted);
+    screen.list("More can be lost; correct this, or add --accept-losses", gaps.map(|gap| gap.cause.clone()));
+    screen.list("Correct this", tables.problems.iter().cloned());
+    screen.list("Warnings", tables.warnings.iter().cloned());
+}
+
+/// Prints what the operator does after a finished restore.
+fn print_next_steps(screen: &mut Screen, report: &Restored) {
+    let apis = report.apis.iter().map(|name| text!("if you have stopped {name}, give it its earlier concurrency"));
+    let has_requests = report.losses.iter().any(|loss| matches!(loss.kind, Kind::Request));
+    let clients = has_requests.then(|| {
+        "tell the clients of the lost requests whether you have kept their writes, because a repeat gets status 410"
+            .into()
+    });
+    let compare = (!report.to_compare.is_empty())
+        .then(|| text!("check the items of the listed events, but copy no value that a bug has written"));
+    let resume = report.to_resume.iter().map(|consumer| Suggest::Resume.of(consumer, &report.scope).into());
+    screen.next(compare.into_iter().chain(resume).chain(apis).chain(clients));
 }
 
 /// Selects the events to print. A handler that stores the system's time differs every time, and must not hide the others.
