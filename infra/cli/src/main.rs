@@ -29,6 +29,8 @@ use crate::commands::quarantine::show::show;
 use crate::commands::{doctor, erase, reconcile, replay, restore, status, switch, timers, trace};
 use crate::deployment::aws::Aws;
 use crate::deployment::discovery;
+use crate::deployment::scope::Scope;
+use crate::deployment::system::System;
 use crate::deployment::timers::Verb::{Cancel, Fire};
 use crate::failure::Failure;
 use crate::terminal::args::{Arguments, Command, Quarantine, Timers};
@@ -56,69 +58,79 @@ async fn run(arguments: Arguments) -> Result<u8, Failure> {
         clap_complete::generate(shell, &mut Arguments::command(), "oncebox", &mut io::stdout());
         return Ok(0);
     }
+
     let aws = Aws::connect().await?;
     let system = discovery::find(&aws, &scope).await?;
     if !command.is_safe_across_stages() {
         system.check_one_stage()?;
     }
+
     let out = Printer { json, gaps: &aws.gaps };
-    let answer = async {
-        match command {
-            Command::Status => out.print(&status::run(&aws, &system).await),
-            Command::Trace { event } => out.print(&trace::run(&aws, &system, &event).await),
-            Command::Quarantine(Quarantine::List { filter, limit }) => {
-                out.print(&list(&aws, &system, &filter, limit, usize::MAX).await?)
-            }
-            Command::Quarantine(Quarantine::Show { event, consumer, body }) => {
-                out.print(&show(&aws, &system, &event, consumer.as_deref(), body).await?)
-            }
-            Command::Quarantine(Quarantine::Edit(options)) => out.print(&edit(&aws, &system, &Prompt, &options).await?),
-            Command::Quarantine(Quarantine::Redrive { mut targets, current_route, ignore_age }) => {
-                targets.ignores_age = ignore_age;
-                let verb = if current_route { Verb::Reroute } else { Verb::Redrive };
-                out.print(&act(&aws, &system, &Prompt, verb, &targets).await?)
-            }
-            Command::Quarantine(Quarantine::Discard { targets, is_final: true }) => {
-                out.print(&final_discard::run(&aws, &system, &Prompt, &targets).await?)
-            }
-            Command::Quarantine(Quarantine::Discard { targets, is_final: false }) => {
-                out.print(&act(&aws, &system, &Prompt, Verb::Discard, &targets).await?)
-            }
-            Command::Quarantine(Quarantine::Resolve(options)) => {
-                out.print(&resolve(&aws, &system, &Prompt, &options).await?)
-            }
-            Command::Timers(Timers::List { entity, limit }) => {
-                out.print(&timers::list(&aws, &system, entity.as_ref(), limit).await?)
-            }
-            Command::Timers(Timers::Show { target, body }) => {
-                out.print(&timers::show(&aws, &system, &target, body).await?)
-            }
-            Command::Timers(Timers::Fire { target, writing }) => {
-                out.print(&timers::change(&aws, &system, &Prompt, Fire, &target, writing).await?)
-            }
-            Command::Timers(Timers::Cancel { target, writing }) => {
-                out.print(&timers::change(&aws, &system, &Prompt, Cancel, &target, writing).await?)
-            }
-            Command::Erase(options) => out.print(&erase::run(&aws, &system, &Prompt, &options, explain).await?),
-            Command::Replay(replay) if replay.after_restore.restore => {
-                out.print(&restore::run(&aws, &system, &Prompt, &replay, explain).await?)
-            }
-            Command::Replay(replay) => out.print(&replay::run(&aws, &system, &Prompt, &replay, explain).await?),
-            Command::Reconcile { events, limit } => out.print(&reconcile::run(&aws, &system, &events, limit).await?),
-            Command::Pause(consumer) => out.print(&switch::run(&aws, &system, &Prompt, &consumer, false).await?),
-            Command::Resume(consumer) => out.print(&switch::run(&aws, &system, &Prompt, &consumer, true).await?),
-            Command::Doctor => out.print(&doctor::run(&aws, system).await?),
-            Command::Ui { port, allow_writes } => ui::run(&aws, &system, &scope, port, allow_writes).await,
-            Command::Completion { .. } => Ok(0),
-        }
-    };
+    let answer = dispatch(&aws, system, &scope, &out, command).await;
+
     // What could not be read can be the reason, for example why a consumer was not found.
-    let answer = answer.await.inspect_err(|_| aws.gaps.all().iter().for_each(note));
+    let answer = answer.inspect_err(|_| aws.gaps.all().iter().for_each(note));
     // The error of an event that was not published does not have the cause.
     if let Some(advice) = aws.sign_in.advice() {
         note(&advice);
     }
     answer
+}
+
+/// Runs a command, prints its report, and returns the exit status.
+async fn dispatch(
+    aws: &Aws,
+    system: System,
+    scope: &Scope,
+    out: &Printer<'_>,
+    command: Command,
+) -> Result<u8, Failure> {
+    match command {
+        Command::Status => out.print(&status::run(aws, &system).await),
+        Command::Trace { event } => out.print(&trace::run(aws, &system, &event).await),
+        Command::Quarantine(Quarantine::List { filter, limit }) => {
+            out.print(&list(aws, &system, &filter, limit, usize::MAX).await?)
+        }
+        Command::Quarantine(Quarantine::Show { event, consumer, body }) => {
+            out.print(&show(aws, &system, &event, consumer.as_deref(), body).await?)
+        }
+        Command::Quarantine(Quarantine::Edit(options)) => out.print(&edit(aws, &system, &Prompt, &options).await?),
+        Command::Quarantine(Quarantine::Redrive { mut targets, current_route, ignore_age }) => {
+            targets.ignores_age = ignore_age;
+            let verb = if current_route { Verb::Reroute } else { Verb::Redrive };
+            out.print(&act(aws, &system, &Prompt, verb, &targets).await?)
+        }
+        Command::Quarantine(Quarantine::Discard { targets, is_final: true }) => {
+            out.print(&final_discard::run(aws, &system, &Prompt, &targets).await?)
+        }
+        Command::Quarantine(Quarantine::Discard { targets, is_final: false }) => {
+            out.print(&act(aws, &system, &Prompt, Verb::Discard, &targets).await?)
+        }
+        Command::Quarantine(Quarantine::Resolve(options)) => {
+            out.print(&resolve(aws, &system, &Prompt, &options).await?)
+        }
+        Command::Timers(Timers::List { entity, limit }) => {
+            out.print(&timers::list(aws, &system, entity.as_ref(), limit).await?)
+        }
+        Command::Timers(Timers::Show { target, body }) => out.print(&timers::show(aws, &system, &target, body).await?),
+        Command::Timers(Timers::Fire { target, writing }) => {
+            out.print(&timers::change(aws, &system, &Prompt, Fire, &target, writing).await?)
+        }
+        Command::Timers(Timers::Cancel { target, writing }) => {
+            out.print(&timers::change(aws, &system, &Prompt, Cancel, &target, writing).await?)
+        }
+        Command::Erase(options) => out.print(&erase::run(aws, &system, &Prompt, &options, explain).await?),
+        Command::Replay(replay) if replay.after_restore.restore => {
+            out.print(&restore::run(aws, &system, &Prompt, &replay, explain).await?)
+        }
+        Command::Replay(replay) => out.print(&replay::run(aws, &system, &Prompt, &replay, explain).await?),
+        Command::Reconcile { events, limit } => out.print(&reconcile::run(aws, &system, &events, limit).await?),
+        Command::Pause(consumer) => out.print(&switch::run(aws, &system, &Prompt, &consumer, false).await?),
+        Command::Resume(consumer) => out.print(&switch::run(aws, &system, &Prompt, &consumer, true).await?),
+        Command::Doctor => out.print(&doctor::run(aws, system).await?),
+        Command::Ui { port, allow_writes } => ui::run(aws, &system, scope, port, allow_writes).await,
+        Command::Completion { .. } => Ok(0),
+    }
 }
 
 fn note(text: &Text) {
