@@ -3,6 +3,7 @@
 //! [`source`] chooses the outbox and applies the filter. [`plan`] asks the consumers, and publishes.
 
 mod plan;
+mod restore_options;
 mod source;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use oncebox::telemetry::redacted_message;
 use serde::Serialize;
 
 use self::plan::Plan;
+pub(crate) use self::restore_options::RestoreOptions;
 use self::source::Source;
 use super::events::Events;
 use super::operator::{Operator, Writing};
@@ -57,7 +59,7 @@ pub(crate) struct Replay {
     #[arg(long, default_value_t = 50, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) rate: u32,
     #[command(flatten)]
-    pub(crate) after_restore: super::restore::Options,
+    pub(crate) after_restore: RestoreOptions,
 }
 
 /// What a replay will do, and what it has done.

@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
-use clap::Args;
 use futures::stream::{self, TryStreamExt};
 use indicatif::ProgressBar;
 use jiff::Timestamp;
@@ -25,7 +24,7 @@ use serde_json::Value;
 
 use super::events::Events;
 use super::operator::Operator;
-use super::replay::{Forecast, Replay};
+use super::replay::{Forecast, Replay, RestoreOptions};
 use super::report::Report;
 use crate::deployment::address::Address;
 use crate::deployment::aws::Aws;
@@ -54,33 +53,6 @@ const ATTEMPTS: usize = 3;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The largest number of quarantined messages in one question to a consumer.
 const QUARANTINE_BATCH: usize = 100;
-
-/// What an operator says about the selected events that wait.
-#[derive(Debug, Clone, Default, Args)]
-#[command(next_help_heading = "After a restore")]
-pub(crate) struct Options {
-    /// Redo the writes that consumers with RESTORE_SPAN have lost, in their first order
-    #[arg(long, conflicts_with_all = ["after", "rate", "missing", "outbox"])]
-    pub(crate) restore: bool,
-    /// The restored tables lack the writes of the selected events at an edge of the span
-    #[arg(long, requires = "restore")]
-    lost: bool,
-    /// The tables have the writes of the selected events at an edge, or you have corrected them for the event in --event
-    #[arg(long, requires = "restore", conflicts_with_all = ["lost", "accept", "status"])]
-    done: bool,
-    /// Commit the handler's writes for the selected events, although it may have emitted something else before
-    #[arg(long, requires = "restore")]
-    accept: bool,
-    /// Accept the listed losses that no redo brings back, such as requests of an API, and redo the events behind them
-    #[arg(long, requires = "restore")]
-    accept_losses: bool,
-    /// The status of the provider's response, for the selected events whose call cannot be repeated
-    #[arg(long, requires = "restore")]
-    status: Option<u16>,
-    /// The body of that response, or the output of a call through a client as JSON
-    #[arg(long, requires = "status")]
-    body: Option<String>,
-}
 
 /// What a restore will redo, or what is left of it.
 #[derive(Debug, Default, Serialize)]
@@ -263,21 +235,6 @@ pub(crate) async fn run(
     report.list(&left, |_| true);
     report.list_doubts(restore, replaced)?;
     Ok(report)
-}
-
-impl Options {
-    fn decision(&self) -> Option<Decision> {
-        let response = self.status.map(|status| (status, self.body.clone().unwrap_or_default()));
-        let decision = Decision { is_done: self.done, is_lost: self.lost, accepts: self.accept, response };
-        (decision != Decision::default()).then_some(decision)
-    }
-
-    /// Returns the decision as it was typed, without the body.
-    fn flags(&self) -> String {
-        let flags = [(self.lost, " --lost"), (self.done, " --done"), (self.accept, " --accept")];
-        let status = self.status.map(|status| format!(" --status {status}"));
-        flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).chain(status.as_deref()).collect()
-    }
 }
 
 /// Refuses to finish the copies of one event in several consumers, unless all are at an edge. Nothing would redo their writes.
@@ -565,7 +522,7 @@ impl Restored {
             + self.tables.gaps.iter().filter(|gap| !gap.is_accepted).count()
     }
 
-    fn question(&self, options: &Options, to_accept: usize) -> String {
+    fn question(&self, options: &RestoreOptions, to_accept: usize) -> String {
         let tables = self.tables.tables.iter().map(|used| format!("{} of {}", used.table, used.function));
         let tables = match Vec::from_iter(tables).join(", ") {
             tables if tables.is_empty() => "Do the consumers use the restored tables?".to_owned(),
