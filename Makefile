@@ -18,6 +18,8 @@ BUILD := cargo build --workspace --all-targets $(FEATURES)
 # Cargo's list of what it has built, for the checks that call the compiler themselves.
 BUILT := target/compat/built.json
 PROGRAMS = $(shell cd infra/local && python3 -c 'import bootstrap; print(bootstrap.TARGET)')/debug
+# The trials in tests/system import the scripts of infra/local, whose own package `tests` hides the name `tests.system`.
+SYSTEM_TESTS := cd infra/local && PYTHONPATH=../../tests ../../.local/emulator/bin/python
 CDK_TEMPLATE := infra/cdk/cdk.out/oncebox.template.json
 NEXTEST := $(shell command -v cargo-nextest || echo .local/bin/cargo-nextest)
 
@@ -134,12 +136,13 @@ test-guides: ## run the samples of rustdoc, getting started and the webhook reci
 test-scripts: ## test the runner, the scripts and the deployed examples
 	cd tests/bench && python3 -m unittest
 	cd infra/local && ../../.local/emulator/bin/python -m unittest discover -s tests -t .
+	$(SYSTEM_TESTS) -m unittest discover -s ../../tests/system -t ../../tests
 	cd infra/dev && ../../.local/runner/bin/python -m unittest
 	cd infra/dev && BINARIES="$(PROGRAMS)" ../../.local/runner/bin/python -m unittest tickets_test
-	cd infra/local && ../../.local/emulator/bin/python -m tests.permissions_test
-	cd infra/local && ../../.local/emulator/bin/python -m tests.deployment_test
+	$(SYSTEM_TESTS) -m system.stacks.permissions_test
+	$(SYSTEM_TESTS) -m system.stacks.deployment_test
 	cd infra/local && ../../.local/emulator/bin/python -m tests.failures_test
-	cd infra/local && ../../.local/emulator/bin/python -m tests.tickets_test
+	$(SYSTEM_TESTS) -m system.stacks.tickets_test
 
 lint: lint-scripts lint-rust ## check the format, and run clippy and the other linters
 
@@ -270,55 +273,55 @@ check-adoption: $(if $(NO_BUILD),,build) ## add oncebox to a running system with
 .PHONY: check-localstack
 check-localstack: $(if $(NO_BUILD),,build) ## deploy projects to LocalStack without Docker: ONLY=Starter|Tickets|Fifo|ExampleSystem|Server, NO_BUILD=1
 	$(VENV) emulator runner
-	cd infra/local && ../../.local/emulator/bin/python -m tests.on_localstack_test --verbose $(ONLY)
+	$(SYSTEM_TESTS) -m system.projects.on_localstack_test --verbose $(ONLY)
 
 .PHONY: check-changes
 check-changes: $(if $(NO_BUILD),,build) ## follow the recipes for a running system under traffic, and count the effects: ONLY=move,fifo, SABOTAGE=only-waiting, NO_BUILD=1
 	$(VENV) emulator
-	@cd infra/local && ../../.local/emulator/bin/python -m tests.changes_test
+	@$(SYSTEM_TESTS) -m system.changes.changes_test
 
 .PHONY: check-copies
 check-copies: $(if $(NO_BUILD),,build) ## fill and repair the catalog's copies with a snapshot, under traffic: ROWS=3000, NO_BUILD=1
 	$(VENV) emulator
-	cd infra/local && ../../.local/emulator/bin/python -m unittest tests.copy_commands_test
-	@cd infra/local && ../../.local/emulator/bin/python -m tests.copies_test
+	$(SYSTEM_TESTS) -m unittest system.copies.copy_commands_test
+	@$(SYSTEM_TESTS) -m system.copies.copies_test
 
 .PHONY: check-routes
 check-routes: $(if $(NO_BUILD),,build) ## send a new project's events to a topic, a queue and an event bus: STACK=localstack, NO_BUILD=1
 	$(VENV) emulator runner sam
-	cd infra/local && ../../.local/emulator/bin/python -m tests.routes_test
+	$(SYSTEM_TESTS) -m system.projects.routes_test
 
 .PHONY: check-repairs check-services
 check-repairs: $(if $(NO_BUILD),,$(BUILT)) ## run every replay that the CLI prints, and count the effects: ONCEBOX_CLI=/OTHER/BUILD, NO_BUILD=1
 	$(VENV) emulator
-	cd infra/local && ../../.local/emulator/bin/python -m unittest tests.saved_body_test
-	cd infra/local && NO_BUILD=1 ../../.local/emulator/bin/python -m unittest tests.dropped_events_test tests.read_policy_test
-	cd infra/local && NO_BUILD=1 ../../.local/emulator/bin/python -m tests.repairs_test
+	$(SYSTEM_TESTS) -m unittest system.repairs.saved_body_test
+	export NO_BUILD=1 && $(SYSTEM_TESTS) -m unittest system.repairs.dropped_events_test system.repairs.read_policy_test
+	export NO_BUILD=1 && $(SYSTEM_TESTS) -m system.repairs.repairs_test
 
 check-services: $(if $(NO_BUILD),,build) ## lose events between two services, and let each repair its own: ONCEBOX_CLI=/OTHER/BUILD, NO_BUILD=1
 	$(VENV) emulator
-	cd infra/local && ../../.local/emulator/bin/python -m unittest tests.subscriber_test
-	cd infra/local && NO_BUILD=1 ../../.local/emulator/bin/python -m tests.services_test
+	$(SYSTEM_TESTS) -m unittest system.services.subscriber_test
+	export NO_BUILD=1 && $(SYSTEM_TESTS) -m system.services.services_test
 
 .PHONY: check-providers
 check-providers: $(if $(NO_BUILD),,build) ## call a real nginx and compare what arrives, which needs Linux and micromamba: NO_BUILD=1
-	@python3 infra/local/nginx_check.py
+	@PYTHONPATH=infra/local python3 tests/system/nginx/nginx_check.py
 
 .PHONY: check-deletion
 check-deletion: ## deploy two stages with sam, and delete one as the manual says, which needs the AWS CLI
 	$(VENV) emulator sam
-	cd infra/local && ../../.local/emulator/bin/python -m unittest tests.deletion_test
+	$(SYSTEM_TESTS) -m unittest system.stacks.deletion_test
 
 .PHONY: check-recipes
 check-recipes: build ## follow the manual in a new project: publishing directly, API Gateway, and a copy of the ticket shop
 	$(VENV) emulator runner
-	cd infra/local && ../../.local/emulator/bin/python -m tests.recipes_test
+	$(SYSTEM_TESTS) -m system.projects.recipes_test
 
 .PHONY: check-laptop
 check-laptop: $(if $(NO_BUILD),,build) browser infra/cdk/node_modules/.package-lock.json ## try `make dev` with a browser, a sample event, a large event and bursts, and count CDK's builds: STEP=browser, NO_BUILD=1
 	$(VENV) emulator runner cargo-lambda
 	cd infra/cdk && npm run build
-	PYTHONPATH=infra/local:infra/dev .local/emulator/bin/python tests/install/laptop_test.py $(addprefix -k ,$(STEP))
+	PYTHONPATH=infra/local:infra/dev:tests .local/emulator/bin/python tests/install/laptop_test.py $(addprefix -k ,$(STEP))
 
 clean-local: demo-stop ## remove .local/
 	rm -rf .local
@@ -337,7 +340,7 @@ check-release: ## check the packages of build-release
 
 .PHONY: check-arm64
 check-arm64: ## build the starter for arm64 as `sam build` does, and run it on the emulator, under QEMU on other machines
-	@python3 infra/local/arm64_check.py
+	@PYTHONPATH=infra/local python3 tests/system/arm64/arm64_check.py
 
 .PHONY: check-lowest
 check-lowest: ## compile the published crates with the lowest versions of their dependencies: NO_BUILD=1 only resolves them
@@ -382,7 +385,7 @@ check-install: infra/cdk/node_modules/.package-lock.json ## install the last com
 check-ledger: $(if $(NO_BUILD),,build) infra/cdk/node_modules/.package-lock.json ## run the manual's second service with SAM and with CDK: STEP=cdk, NO_BUILD=1
 	$(VENV) emulator runner cargo-lambda
 	cd infra/cdk && npm run build
-	PYTHONPATH=infra/local .local/emulator/bin/python tests/install/ledger_test.py $(addprefix -k ,$(STEP))
+	PYTHONPATH=infra/local:tests .local/emulator/bin/python tests/install/ledger_test.py $(addprefix -k ,$(STEP))
 
 .PHONY: sim
 sim: ## simulate whole systems with faults: MINUTES=2, SEED=42, SEEDS=50, CALM=1, SERIAL=1|conditions, MUTANT=list, OUTAGES=1, LOAD=1

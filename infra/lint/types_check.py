@@ -7,7 +7,8 @@ from pathlib import Path
 
 
 def is_source(file: Path) -> bool:
-    supports_tests = any(folder in file.as_posix() for folder in ("infra/local/tests/", "infra/terraform/tests/"))
+    is_among_tests = any(folder in file.as_posix() for folder in ("infra/local/tests/", "infra/terraform/tests/", "tests/system/"))
+    supports_tests = is_among_tests and not file.stem.endswith("_check")
     is_test = file.stem.startswith("test_") or file.stem.endswith("_test") or supports_tests
     return file.suffix == ".py" and not is_test
 

@@ -28,9 +28,9 @@ from oncebox_dev import stack
 from oncebox_dev.clients import clients, depth
 from oncebox_dev.emulator import NO_REAL_CREDENTIALS
 from projects import QUIET
+from system.helpers.services import CLI
+from system.projects.recipes_test import edit, merge
 from tests import starter_test
-from tests.recipes_test import edit, merge
-from tests.services import CLI
 from user import PATIENCE_SECONDS, Shell, documented, eventually
 
 WORKSPACE = ROOT / "target" / "laptop"

@@ -14,9 +14,9 @@ from bootstrap import LOCAL, ROOT
 from oncebox_dev.clients import clients
 from oncebox_dev.emulator import NO_REAL_CREDENTIALS
 from projects import QUIET
-from tests import ledger
-from tests.ledger import PAGE
-from tests.services import BUILT, CLI
+from system.helpers import ledger
+from system.helpers.ledger import PAGE
+from system.helpers.services import BUILT, CLI
 from user import Shell, documented
 
 CDK = ROOT / "infra" / "cdk"

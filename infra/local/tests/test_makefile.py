@@ -30,8 +30,14 @@ def commands(makefile):
 def is_run(file, makefile):
     """unittest finds a `test_*.py` in its folder, but a command must name a `*_test.py`. Several folders have the same names."""
     path = PurePosixPath(file)
-    folder = "/".join(path.parent.parts[:2])
-    run = r"unittest( discover .*| --verbose.*)?$" if path.name.startswith("test_") else rf"\b{path.stem}\b"
+    folder, name = "/".join(path.parent.parts[:2]), rf"(?<![\w.])(tests\.)?{path.stem}\b"
+    if folder == "tests/system":
+        # unittest looks only into packages.
+        if not all((ROOT / each / "__init__.py").exists() for each in path.parents[:-2]):
+            return False
+        if not path.name.startswith("test_"):
+            folder, name = "", rf" {re.escape('.'.join(path.with_suffix('').parts[1:]))}\b"
+    run = r"unittest( discover .*| --verbose.*)?$" if path.name.startswith("test_") else name
     return any(folder in command and re.search(run, command.strip()) for command in commands(makefile))
 
 
@@ -73,6 +79,12 @@ class Makefile(unittest.TestCase):
         self.assertTrue(is_run("infra/a/shop_test.py", makefile))
         for file in ("infra/b/shop_test.py", "infra/a/op_test.py", "infra/a/old_test.py", "infra/a/test_shop.py"):
             self.assertFalse(is_run(file, makefile), file)
+
+    def test_a_file_of_the_system_without_a_target_is_noticed(self):
+        for file in ("repairs/repairs_test.py", "repairs/test_new.py"):
+            self.assertTrue(is_run(f"tests/system/{file}", MAKEFILE), file)
+        for file in ("repairs/new_test.py", "copies/repairs_test.py", "no_package/test_new.py"):
+            self.assertFalse(is_run(f"tests/system/{file}", MAKEFILE), file)
 
     def test_help_lists_every_target_but_the_deprecated(self):
         current = MAKEFILE.partition("# Deprecated names")[0]

@@ -1,0 +1,1 @@
+"""`make check-arm64`: the optimised starter for arm64."""

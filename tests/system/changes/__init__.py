@@ -1,0 +1,1 @@
+"""`make check-changes`: the recipes for a running system."""

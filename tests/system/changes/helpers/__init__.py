@@ -1,0 +1,1 @@
+"""The recipes, and the stacks and the traffic that they change."""

@@ -1,0 +1,1 @@
+"""`make check-copies`: views and search indexes that a snapshot fills and repairs."""

@@ -1,0 +1,1 @@
+"""What the trials of several folders share."""

@@ -1,0 +1,1 @@
+"""`make check-providers`: calls to a real nginx."""

@@ -1,0 +1,1 @@
+"""New projects from the starter, which follow the manual."""

@@ -1,0 +1,1 @@
+"""The shop of these trials, its provider, and what its operator decides."""

@@ -1,0 +1,1 @@
+"""`make check-services`: several services that read each other."""

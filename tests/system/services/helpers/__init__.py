@@ -1,0 +1,1 @@
+"""The failures that an operator's reads meet."""

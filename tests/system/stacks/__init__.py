@@ -1,0 +1,1 @@
+"""The templates on the emulator: their deployment, their permissions and their deletion."""

@@ -1,0 +1,99 @@
+"""The nested applications with the real relay and sweeper, on the emulator. `make test-all` runs this by name, because it needs a build."""
+
+import contextlib
+import io
+import os
+import re
+import shutil
+import tempfile
+import unittest
+import zipfile
+from pathlib import Path
+
+from account import PROBES
+from account_check import probes
+from account_check.probes_of_attributes import Escapes
+from bootstrap import LOCAL, TARGET
+from oncebox_dev import stack as stacks
+from oncebox_dev.binaries import Binaries
+from oncebox_dev.clients import clients, depth, invoke
+from oncebox_dev.emulator import Emulator
+from oncebox_dev.template import Template
+from stack import deploy, remove
+from up import PARAMETERS
+
+from system.stacks.test_applications import STARTER, TEMPLATE, second_consumer, with_resources
+
+BINARIES = Path(os.environ.get("BINARIES") or TARGET / "debug")
+
+
+class Deployment(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.aws = clients(cls.enterClassContext(Emulator(LOCAL)).endpoint)
+
+    def test_each_probe_passes_and_wrong_policies_fail_theirs(self):
+        names = deploy(self.aws, "probes", PROBES, BINARIES, PARAMETERS, [])
+        with contextlib.redirect_stdout(io.StringIO()) as printed:
+            probes.run(self.aws, names)
+        self.assertEqual(re.findall(r"(?m)^\w+", printed.getvalue()), ["ok"] * 10)
+
+        role = self.aws["lambda"].get_function_configuration(FunctionName=names.functions["probe"])["Role"].rpartition("/")[2]
+        wide = '{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "dynamodb:*", "Resource": "*"}]}'
+        self.aws["iam"].put_role_policy(RoleName=role, PolicyName="wide", PolicyDocument=wide)
+        for each in self.aws["sns"].list_subscriptions_by_topic(TopicArn=names.topics["events"])["Subscriptions"]:
+            self.aws["sns"].unsubscribe(SubscriptionArn=each["SubscriptionArn"])
+        with contextlib.redirect_stdout(io.StringIO()) as printed, self.assertRaisesRegex(RuntimeError, "7 of the probes failed"):
+            probes.run(self.aws, names, patience=0)
+        self.assertIn("FAILED  a transaction with another consumer's inbox row is denied: it was allowed", printed.getvalue())
+        self.assertEqual([probes.verdict(problem) for _, problem in Escapes(self.aws, names, 0).results()], ["FAILED", "noted"])
+
+    def test_the_clean_up_continues_after_a_queue_that_is_listed_but_gone_and_after_an_error(self):
+        aws = clients(self.aws["sqs"].meta.endpoint_url)
+        gone, left = (aws["sqs"].create_queue(QueueName=f"removed-{name}")["QueueUrl"] for name in ("gone", "left"))
+        aws["sqs"].delete_queue(QueueUrl=gone)
+        aws["s3"].create_bucket(Bucket="removed")
+        aws["sqs"].meta.events.register("after-call.sqs.ListQueues", lambda parsed, **_: parsed["QueueUrls"].insert(0, gone))
+        # The deletion of the stack fails before it is sent.
+        aws["cloudformation"].meta.events.register("provide-client-params.*.DeleteStack", lambda params, **_: params.clear())
+        [problem] = remove(aws, "removed")
+        self.assertIn("StackName", problem)
+        self.assertNotIn(left, self.aws["sqs"].list_queues().get("QueueUrls", []))
+        self.assertNotIn("removed", [each["Name"] for each in aws["s3"].list_buckets()["Buckets"]])
+
+    def test_events_of_two_consumers_that_emit_to_each_other_wait_until_both_have_subscribed(self):
+        folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        shutil.copytree(STARTER / "oncebox", folder / "oncebox")
+        for name in ("outbox-relay", "outbox-sweeper"):
+            (folder / name).symlink_to(BINARIES / name)
+        for name in ("place-order", "charge-order", "ship-order"):  # without code, so their messages stay in the queues
+            (folder / name).mkdir()
+            with zipfile.ZipFile(folder / name / "bootstrap.zip", "w") as archive:
+                archive.writestr("bootstrap", "")
+
+        def apply(operation, text):
+            (folder / "template.yaml").write_text(text)
+            return operation(self.aws, "mutual", Template.read(folder / "template.yaml"), Binaries(folder, folder / "zips"), PARAMETERS)
+
+        def sweep(names):
+            with contextlib.suppress(RuntimeError):  # a sweep that cannot publish can fail
+                invoke(self.aws, names.functions["outbox-sweeper"], {})
+            return sum("published_at" not in row for row in self.aws["dynamodb"].scan(TableName=names.tables["outbox"])["Items"])
+
+        first = TEMPLATE.replace("EventTypes: OrderPlaced", "EventTypes: Shipped\n        Emits: Order")
+        second = second_consumer("getting-started.md").replace("EventTypes: OrderPlaced", "EventTypes: Charged\n        Emits: Order")
+        # The stack in the middle of its creation or deletion: one consumer is live, and the other has no subscription.
+        names = apply(stacks.deploy, re.sub(r"(?s)\n  Publishing:\n.*?Outputs.Publishers", "", first).replace("DependsOn: Publishing", ""))
+        for event_type in ("Charged", "Shipped"):
+            self.aws["dynamodb"].put_item(**probes.event_row(names.tables["outbox"], event_type, "Order"))
+        self.assertEqual(sweep(names), 2)
+
+        whole = with_resources(first, second).replace("[ChargeOrder]", "[ChargeOrder, ShipOrder]")
+        names = apply(stacks.update, whole.replace("  ChargeOrderFunction:\n", "  ChargeOrderFunction:\n    DependsOn: ShipOrder\n"))
+        self.assertEqual(sweep(names), 0)
+        for queue in ("charge-order", "ship-order"):
+            self.assertGreater(depth(self.aws, names.queues[queue]), 0, queue)
+
+
+if __name__ == "__main__":
+    unittest.main()
