@@ -7,6 +7,7 @@ use oncebox::operations::StoredEvent;
 use oncebox::restore::{LostWrite, Spans};
 use serde::Serialize;
 
+use super::spans::spans_of;
 use crate::deployment::audit;
 use crate::deployment::aws::Aws;
 use crate::deployment::system::{Function, Setting, System};
@@ -114,7 +115,7 @@ impl<'a> Producers<'a> {
                 && function.setting(Setting::EventSource).or(function.setting(Setting::InboxTable)).is_some()
         };
         for function in system.functions.iter().filter(is_producer) {
-            all.extend(super::spans_of(aws, function)?.map(|spans| (function, spans)));
+            all.extend(spans_of(aws, function)?.map(|spans| (function, spans)));
         }
         Ok(Self { system, all })
     }
