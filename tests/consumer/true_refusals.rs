@@ -224,6 +224,19 @@ async fn an_addition_to_none_commits_if_another_writer_has_just_stored_a_number(
     assert_eq!(bank.cents('A'), 2);
 }
 
+#[tokio::test(start_paused = true)]
+async fn events_that_add_to_their_own_none_still_fold_on_a_shared_item() {
+    let ids = Vec::from_iter('a'..='j');
+    let bank = Bank::with(&Vec::from_iter(ids.iter().map(|id| (*id, Value::Null))));
+    let credit = async |id: Message<char>| {
+        let own = account(*id).add("cents", 1).set("is_active", true);
+        Ok::<_, HandlerError>(Effects::new().apply(own).apply(account('T').add("cents", 1)))
+    };
+    assert_eq!(bank.verdicts(bank.consumer().on_type("Step", credit), batch(&ids)).await, ["applied"; 10]);
+    assert_eq!((bank.cents('j'), bank.cents('T')), (1, 10));
+    assert_eq!(bank.transactions(), 4, "the failure, the probes, the leader alone, and the others");
+}
+
 /// After the probe, the planner has a copy of both items. A conflict before it resets the count of futile transactions.
 #[tokio::test(start_paused = true)]
 async fn an_addition_to_a_full_item_outranks_a_false_floor() {

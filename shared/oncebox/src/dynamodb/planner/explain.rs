@@ -130,10 +130,6 @@ impl Explanation {
 
     /// Reviews the failures of a member's own actions.
     fn review(&mut self, commit: &mut PendingCommit, reasons: &mut [CancelReason]) -> Review {
-        // An invalid write outranks a false condition, and no copy can show that an item would become too large.
-        if reasons.iter().any(|reason| reason.code == CancelCode::ValidationError) {
-            commit.max_group = 1;
-        }
         let review = |((intent, action), reason): ((&mut Intent, &mut TransactWriteItem), &mut CancelReason)| {
             if let Some(item) = intent.item.as_ref().filter(|_| intent.can_fold())
                 && reason.code == CancelCode::ConditionalCheckFailed
@@ -152,6 +148,10 @@ impl Explanation {
         let reviews = commit.intents.iter_mut().zip(&mut commit.actions).zip(reasons).map(review);
         let review = reviews.max().unwrap_or(Review::Final);
         commit.is_disproved |= review == Review::Outdated;
+        // An invalid write outranks a false condition, and no copy can show that an item would become too large.
+        if commit.intents.iter().any(Intent::may_be_invalid) {
+            commit.max_group = 1;
+        }
         review
     }
 

@@ -58,6 +58,8 @@ enum Probe {
     /// The action is a probe, which shows why an addition was invalid.
     ForCause,
     Sent,
+    /// The probe has shown no cause. The item would become too large, or another writer has replaced a `NULL`.
+    FoundNoCause,
 }
 
 /// What follows from the failure of an action. A later variant outranks an earlier one.
@@ -97,6 +99,11 @@ impl Intent {
     /// Returns whether the write could fold if its item were known.
     pub(crate) fn needs_probe(&self) -> bool {
         self.guard.is_none() && self.typed.as_ref().is_some_and(|write| write.can_fold() && write.needs_copy())
+    }
+
+    /// Returns whether DynamoDB has found the write invalid, and its probe has not shown why.
+    pub(crate) fn may_be_invalid(&self) -> bool {
+        self.typed.as_ref().is_some_and(|write| write.probe == Probe::FoundNoCause)
     }
 
     /// Turns `action` into a probe, and returns whether that was possible.
@@ -182,7 +189,7 @@ impl Intent {
         if !has_news && !has_probed {
             return Review::Final;
         }
-        typed.end_probe();
+        typed.end_probe(has_news);
         self.rebuild(action)
     }
 
@@ -302,10 +309,12 @@ impl Typed {
         matches!(self.probe, Probe::ForCopy | Probe::ForCause)
     }
 
-    fn end_probe(&mut self) {
-        if self.is_probe() {
-            self.probe = Probe::Sent;
-        }
+    fn end_probe(&mut self, has_news: bool) {
+        self.probe = match self.probe {
+            Probe::ForCause if !has_news => Probe::FoundNoCause,
+            Probe::ForCause | Probe::ForCopy => Probe::Sent,
+            ended @ (Probe::NotSent | Probe::Sent | Probe::FoundNoCause) => ended,
+        };
     }
 }
 
