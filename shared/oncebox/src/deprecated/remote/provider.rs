@@ -1,5 +1,7 @@
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use super::transport::{Credentials, NoReply, Outgoing, Transport};
@@ -7,6 +9,7 @@ use crate::config::Reader;
 use crate::engine::Verdict;
 use crate::http::provider::{parse_url, placeholder};
 use crate::http::{self, Response, TransportError};
+use crate::lambda::drop_panic;
 
 #[derive(Clone, PartialEq, Eq, derive_more::Debug)]
 pub struct Config {
@@ -93,8 +96,13 @@ impl http::Transport for Adapter {
             let within = request.timeout().copied().unwrap_or_default();
             let mut request = Outgoing(request);
             if let Some(credentials) = &self.0.credentials {
-                match tokio::time::timeout(within / 4, credentials.add(&mut request)).await {
-                    Ok(added) => added.map_err(|error| TransportError::NotSent(error.to_string().into()))?,
+                let add = AssertUnwindSafe(async { credentials.add(&mut request).await }).catch_unwind();
+                match tokio::time::timeout(within / 4, add).await {
+                    Ok(Ok(added)) => added.map_err(|error| TransportError::NotSent(error.to_string().into()))?,
+                    Ok(Err(panic)) => {
+                        drop_panic(panic);
+                        return Err(TransportError::NotSent("the closure of the credentials panicked".into()));
+                    }
                     Err(_elapsed) => {
                         return Err(TransportError::NotSent("the credentials were not available in time".into()));
                     }
