@@ -184,6 +184,21 @@ class MakeDev(unittest.TestCase):
         self.assertIn("the bank is closed", running.output())
         self.assertEqual(self.rows("quarantine"), [])
 
+    def test_cargo_lambda_deploy_updates_a_function_on_the_emulator(self):
+        self.start()
+        function = stack.names(self.aws, "oncebox").functions["charge-order"]
+        before = self.aws["lambda"].get_function_configuration(FunctionName=function)
+        (built := self.project.folder / "target/debug").mkdir(parents=True, exist_ok=True)
+        shutil.copy(BUILT / "charge-order", built)
+
+        self.project.export(function=function).run(f"source .local/emulator.sh\n{documented(LOCALLY, '--binary-path')}")
+
+        after = self.aws["lambda"].get_function_configuration(FunctionName=function)
+        self.assertNotEqual(after["CodeSha256"], before["CodeSha256"])
+        url, body = address(self.dev, "place-order") + "orders", json.dumps(ORDER).encode()
+        self.assertEqual(starter_test.post(url, body, "content-type: application/json", "idempotency-key: first"), 201)
+        self.assert_charged_once(note_bytes=0)
+
     def test_a_large_event_arrives_after_the_steps_that_its_error_names(self):
         self.start()
         url, body = address(self.dev, "place-order") + "orders", json.dumps(ORDER | {"note": "x" * 300_000}).encode()
