@@ -16,6 +16,7 @@ from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
+from hypercorn.config import Config
 from ministack import app
 from ministack.core import lambda_runtime
 from ministack.services import apigateway, apigateway_v1, lambda_svc
@@ -26,6 +27,8 @@ from .journal import Json, Original, wrap
 PROCESSES_PER_FUNCTION = 2
 STALL_SECONDS = 1.0
 LOOK_SECONDS = 0.05
+# The connections that can wait to be accepted. Beyond Hypercorn's 100, the kernel resets some.
+BACKLOG = 4096
 # The names of the threads in which MiniStack runs a function for an HTTP request.
 HTTP_THREADS = ("ministack-lambda-url", "ministack-apigw-invoke", "ministack-apigw-authorizer")
 
@@ -89,7 +92,7 @@ def install() -> None:
         _client_port.set((scope.get("client") or ("", 0))[1])
         await serve(scope, receive, send)
 
-    app.app = with_client_port
+    app.app, Config.backlog = with_client_port, BACKLOG
     for service in (lambda_svc, apigateway, apigateway_v1):
         wrap(service, "run_reentrant", _in_turn)
 
