@@ -78,16 +78,24 @@ fn only_a_plain_struct_guards_an_attribute_that_is_missing() {
     enum Tagged {
         Account { balance: Option<u64> },
     }
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Untagged {
+        Account { balance: Option<u64> },
+    }
     async fn close_if_empty(shape: Message<String>, reads: Reads) -> Result<Effects, HandlerError> {
         let balance = match shape.as_str() {
             "plain" => reads.get_item::<Plain>(&items(), "a").await?.unwrap().balance,
             "flattened" => reads.get_item::<Flattened>(&items(), "a").await?.unwrap().fields.balance,
             "tagged" => reads.get_item(&items(), "a").await?.and_then(|Tagged::Account { balance }| balance),
+            "untagged" => {
+                reads.get_item(&items(), "a").await?.and_then(|Untagged::Account { balance }| balance)
+            }
             _ => reads.get_item::<Value>(&items(), "a").await?.unwrap()["balance"].as_u64(),
         };
         Ok(if balance.is_none() { Effects::new().apply(items().item("a").delete()) } else { Effects::new() })
     }
-    for (shape, keeps_deposit) in [("plain", true), ("flattened", false), ("tagged", false), ("value", false)] {
+    for shape in ["plain", "flattened", "tagged", "untagged", "value"] {
         let scenario = given(json!({"id": "a", "kind": "Account"}))
             .function(|env| env.consumer("closing", ()).on_type("Step", close_if_empty))
             .before_commit(|memory| {
@@ -95,7 +103,7 @@ fn only_a_plain_struct_guards_an_attribute_that_is_missing() {
             })
             .when(does(shape))
             .then_applied();
-        assert_eq!(stored(scenario.kit().memory()).is_some(), keeps_deposit, "{shape}");
+        assert_eq!(stored(scenario.kit().memory()).is_some(), shape == "plain", "{shape}");
     }
 }
 
