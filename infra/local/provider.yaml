@@ -20,7 +20,7 @@ Resources:
               Action: [dynamodb:GetItem, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:Query]
               Resource: !GetAtt StateTable.Arn
       InlineCode: |
-        import base64, json, os, time, uuid
+        import base64, json, os, uuid
         import boto3
 
         table = boto3.resource("dynamodb").Table(os.environ["TABLE"])
@@ -48,31 +48,34 @@ Resources:
                 ExpressionAttributeValues={":one": 1})["Attributes"]
             number, first, cycle = int(settings["count"]) - 1, settings.get("next", []), settings.get("cycle", [{"do": "ok"}])
             behaviour = first[number] if number < len(first) else cycle[(number - len(first)) % len(cycle)]
-            key, work, status = headers.get("idempotency-key"), "none", 200
-            if behaviour["do"] != "refuse" and behaviour.get("work", True):
-                work, status = carry_out(provider, settings, key, raw)
-            status = int(behaviour.get("status", status))
-            is_cut = behaviour["do"] == "cut"
-            request = {"key": key, "path": path, "body": json.loads(raw), "authorized": "authorization" in headers,
-                "work": work, "status": None if is_cut else status}
-            table.put_item(Item={"pk": f"{provider}#ledger", "sk": f"{time.time_ns()}#{uuid.uuid4()}", "request": json.dumps(request)})
+            key, is_cut = headers.get("idempotency-key"), behaviour["do"] == "cut"
+
+            def record(work, status, sk=None, **condition):
+                answer = int(behaviour.get("status", status))
+                request = {"key": key, "path": path, "body": json.loads(raw), "authorized": "authorization" in headers,
+                    "work": work, "status": None if is_cut else answer}
+                table.put_item(Item={"pk": f"{provider}#ledger", "sk": sk or str(uuid.uuid4()), "request": json.dumps(request),
+                    "raw": raw, "status": status}, **condition)
+                return answer
+
+            does_work = behaviour["do"] != "refuse" and behaviour.get("work", True)
+            status = carry_out(provider, settings, key, raw, record) if does_work else record("none", 200)
             if is_cut:
                 os._exit(1)  # API Gateway then responds with status 500 or 502
             wait = behaviour.get("retry_after")
             return respond(status, {"id": str(key)}, {"retry-after": str(wait)} if wait else {})
 
-        def carry_out(provider, settings, key, raw):
+        def carry_out(provider, settings, key, raw, record):
             cents, limit = json.loads(raw).get("amount_cents", 0), settings.get("decline_from_cents")
             work, status = ("declined", 402) if limit is not None and cents >= limit else ("done", 200)
             if not key or not settings.get("honour_keys", True):
-                return work, status
-            item = {"pk": f"{provider}#keys", "sk": key, "raw": raw, "status": status}
+                return record(work, status)
             try:
-                table.put_item(Item=item, ConditionExpression="attribute_not_exists(pk)")
-                return work, status
+                # The entry also remembers the key. With two writes, a timeout between them would hide the work from the audit.
+                return record(work, status, key, ConditionExpression="attribute_not_exists(pk)")
             except known_key:
-                first = table.get_item(Key={"pk": item["pk"], "sk": key}, ConsistentRead=True)["Item"]
-                return ("repeated", int(first["status"])) if first["raw"] == raw else ("mismatch", 422)
+                first = table.get_item(Key={"pk": f"{provider}#ledger", "sk": key}, ConsistentRead=True)["Item"]
+                return record("repeated", first["status"]) if first["raw"] == raw else record("mismatch", 422)
 
         def ledger(provider):
             found, page = [], {"LastEvaluatedKey": None}
