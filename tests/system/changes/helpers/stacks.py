@@ -191,6 +191,7 @@ class Ledger(Stack):
     def __init__(self, shop):
         self.shop, self.subscription, self.resources = shop, IMPORT, ""
         super().__init__(shop.emulator, "ledger")
+        self.allow_outbox_of(shop)
         shop.stacks.append(self)
 
     def template(self):
