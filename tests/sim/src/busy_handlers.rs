@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use aws_sdk_dynamodb::types::Update;
+use aws_sdk_dynamodb::types::{TransactWriteItem, Update};
 use oncebox::consumer::HandlerError;
 use oncebox::decode::{self, Decoder};
 use oncebox::dynamodb::Table;
-use oncebox::effect::{Effects, Reads};
+use oncebox::effect::{Effects, OnConditionFailed, Reads};
 use oncebox::event::{Envelope, Message};
 use oncebox_testing::{number, text};
 use serde::{Deserialize, Serialize};
@@ -44,6 +44,32 @@ pub enum Writes {
     Order(u64),
     /// The same after reading each of the three.
     ReadThenOrder(u64),
+    /// Leaves the account alone, and moves money between two others. Without funds, the event is stale.
+    Transfer(Bank),
+    /// The same with the SDK's updates, which do not fold.
+    SdkTransfer(Bank),
+}
+
+/// The accounts between which money moves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Bank {
+    pub(crate) accounts: u64,
+    /// How many of a hundred transfers ask for more than the bank has.
+    pub(crate) unfunded_percent: u64,
+}
+
+impl Bank {
+    /// The first balance of each account, which lasts for all funded transfers.
+    pub(crate) const BALANCE: i64 = 1_000_000;
+
+    /// Draws the payer, the payee and the amount of a transfer.
+    pub(crate) fn transfer(self, name: &str) -> (String, String, i64) {
+        let mut random = random_of(name);
+        let payer = random.u64(..self.accounts);
+        let payee = (payer + random.u64(1..self.accounts)) % self.accounts;
+        let is_funded = random.u64(..100) >= self.unfunded_percent;
+        (article(payer), article(payee), if is_funded { random.i64(1..=9) } else { 2 * Self::BALANCE })
+    }
 }
 
 /// How many articles an order has.
@@ -71,10 +97,13 @@ pub(crate) fn article(number: u64) -> String {
     format!("article-{number}")
 }
 
-/// Draws the articles of an order, which are the same in every run of its handler.
+/// Returns a generator that is the same in every run of an event's handler.
+fn random_of(event: &str) -> fastrand::Rng {
+    fastrand::Rng::with_seed(event.bytes().fold(0_u64, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into())))
+}
+
 fn articles_of(order: &str, articles: u64) -> Vec<String> {
-    let seed = order.bytes().fold(0_u64, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
-    let drawn = fastrand::Rng::with_seed(seed).choose_multiple(0..articles, ARTICLES_PER_ORDER as usize);
+    let drawn = random_of(order).choose_multiple(0..articles, ARTICLES_PER_ORDER as usize);
     drawn.into_iter().map(article).collect()
 }
 
@@ -118,6 +147,22 @@ pub(crate) async fn write(writes: Writes, event: Message<BalanceMoved>, reads: R
                 effects = effects.apply(accounts.item(&id).subtract("n", 1).leaving_at_least(0));
             }
             effects
+        }
+        Writes::Transfer(bank) => {
+            let (payer, payee, amount) = bank.transfer(&fact.name);
+            let debit = accounts.item(payer).subtract("n", amount).leaving_at_least(0);
+            Effects::new().apply_or(debit, OnConditionFailed::Stale).apply(accounts.item(payee).add("n", amount))
+        }
+        Writes::SdkTransfer(bank) => {
+            let (payer, payee, amount) = bank.transfer(&fact.name);
+            let update = |id| {
+                let update = Update::builder().table_name("effects").key("id", text(id));
+                update.expression_attribute_values(":amount", number(amount))
+            };
+            let debit = update(payer).update_expression("SET n = n - :amount").condition_expression("n >= :amount");
+            let debit = TransactWriteItem::builder().update(debit.build()?).build();
+            let credit = update(payee).update_expression("ADD n :amount").build()?;
+            Effects::new().write_or(debit, OnConditionFailed::Stale).update(credit)
         }
         Writes::Put => Effects::new().apply(accounts.put(whole(0))),
         Writes::SdkPut => Effects::new().put_item("effects", &whole(0))?,

@@ -61,7 +61,7 @@ mod topology;
 mod world;
 
 pub use audit::{Finding, Problem};
-pub use busy_handlers::Writes;
+pub use busy_handlers::{Bank, Writes};
 pub use discards::{Discards, Meeting};
 pub use load::{short_load_figure, write_load_table};
 pub use mutants::Mutant;

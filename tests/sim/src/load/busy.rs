@@ -14,7 +14,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use super::consumers::Event;
 use super::measurement::{BACKLOG_SECONDS, Measurement, Size, ratio};
 use crate::audit::since_start;
-use crate::busy_handlers::{ARTICLES_PER_ORDER, Writes, article};
+use crate::busy_handlers::{ARTICLES_PER_ORDER, Bank, Writes, article};
 use crate::plan::{Capacity, Plan};
 use crate::topology::Subscriber;
 use crate::world::{World, lock};
@@ -24,6 +24,8 @@ const SUBSCRIBER: Subscriber = Subscriber::Statement;
 const BUSY: &str = "busy";
 /// How long the queue can take to drain, in milliseconds.
 const PATIENCE: u64 = 12 * 3_600_000;
+/// About how many of the SDK's transfers commit in a second, for each account.
+const SDK_TRANSFERS_PER_ACCOUNT: u64 = 25;
 
 /// A consumer and its events.
 #[derive(Debug, Clone, Copy)]
@@ -47,6 +49,8 @@ struct Load {
 struct Outcome {
     /// Until the last event.
     seconds: f64,
+    /// Until 99 % of the events. A ratio of two runs would otherwise be decided by the retry delay of a single event.
+    seconds_for_most: f64,
     per_second: f64,
     /// The longest time from the arrival of an event for another item to its effect.
     others_wait_ms: u64,
@@ -70,8 +74,24 @@ pub(super) async fn rate(writes: Writes, size: Size, instances: u64, batch_size:
         Writes::ReadThenSet | Writes::BesideSlowReader => 60,
         // The last events wait for their retry delays, which must count for little.
         Writes::ReadThenPut => 200,
+        Writes::Transfer(_) | Writes::SdkTransfer(_) => unreachable!("the function `transfers` sizes their backlogs"),
     };
     Load::backlog(writes, instances, batch_size, per_second * size.length(BACKLOG_SECONDS, 2)).rate(size).await
+}
+
+/// Returns the worst ratio of the rate of typed transfers to that of the same transfers as the SDK's updates, with up to a third
+/// of them without funds.
+pub(super) async fn transfers(accounts: u64, batch_size: usize, size: Size, instances: u64) -> Measurement {
+    let mut worst = Measurement { figure: f64::MAX, calls_per_event: 0.0, errors: 0 };
+    for unfunded_percent in [3, 33] {
+        let bank = Bank { accounts, unfunded_percent };
+        let events = SDK_TRANSFERS_PER_ACCOUNT * accounts * size.length(BACKLOG_SECONDS, 2);
+        let typed = Load::backlog(Writes::Transfer(bank), instances, batch_size, events).run().await;
+        let sdk = Load::backlog(Writes::SdkTransfer(bank), instances, batch_size, events).run().await;
+        worst.figure = worst.figure.min(sdk.seconds_for_most / typed.seconds_for_most);
+        worst.errors += typed.errors + sdk.errors;
+    }
+    worst
 }
 
 /// Returns the rate of a backlog of additions in batches of 100, of which this part is for other items.
@@ -133,6 +153,17 @@ fn stored(world: &World, id: &str, attribute: &str) -> u64 {
     value.map_or(0, |value| value.as_n().unwrap().parse().unwrap())
 }
 
+/// Counts the accounts that do not have the result of all funded transfers.
+fn wrong_balances<'a>(world: &World, bank: Bank, events: impl Iterator<Item = &'a String>) -> usize {
+    let mut balances = HashMap::new();
+    for (payer, payee, amount) in events.map(|name| bank.transfer(name)).filter(|(.., amount)| *amount < Bank::BALANCE)
+    {
+        *balances.entry(payer).or_insert(Bank::BALANCE) -= amount;
+        *balances.entry(payee).or_insert(Bank::BALANCE) += amount;
+    }
+    balances.iter().filter(|(id, balance)| stored(world, id, "n").cast_signed() != **balance).count()
+}
+
 impl Outcome {
     fn measurement(&self, figure: f64) -> Measurement {
         Measurement { figure, calls_per_event: self.calls_per_event, errors: self.errors }
@@ -173,6 +204,9 @@ impl Load {
         for id in self.articles() {
             world.tables.put_item("effects", item([("id", text(id)), ("n", number(self.events))]));
         }
+        for id in self.bank().into_iter().flat_map(|bank| 0..bank.accounts).map(article) {
+            world.tables.put_item("effects", item([("id", text(id)), ("n", number(Bank::BALANCE))]));
+        }
         if self.writes == Writes::BesideSlowReader {
             spawn_local(add_until(Arc::clone(&world), self.events * 9 / 10));
         }
@@ -207,14 +241,21 @@ impl Load {
         (0..count).map(article)
     }
 
+    fn bank(self) -> Option<Bank> {
+        if let Writes::Transfer(bank) | Writes::SdkTransfer(bank) = self.writes { Some(bank) } else { None }
+    }
+
     /// The stock of a sale lasts for nine tenths of its events.
     fn stock(self) -> u64 {
         self.events * 9 / 10
     }
 
     fn audit(self, world: &World, mut open: HashMap<String, Event>) -> Outcome {
-        let (mut errors, mut busy, mut last, mut others_wait_ms) = (0, 0, 0, 0);
-        for record in world.tables.stream("inbox") {
+        let mut errors = self.bank().map_or(0, |bank| wrong_balances(world, bank, open.keys()));
+        let (mut busy, mut last, mut others_wait_ms) = (0, 0, 0);
+        let rows = world.tables.stream("inbox");
+        let most = rows.get(rows.len() * 99 / 100).map_or(0, |record| since_start(world, record.written_at));
+        for record in rows {
             let row = record.new_image.unwrap();
             let Some(event) = open.remove(row["pk"].as_s().unwrap().rsplit('#').next().unwrap()) else {
                 errors += 1;
@@ -238,11 +279,12 @@ impl Load {
         } else if self.articles().next().is_some() {
             let taken: u64 = self.articles().map(|id| self.events - stored(world, &id, "n")).sum();
             errors += usize::from(taken != busy * ARTICLES_PER_ORDER);
-        } else if !matches!(self.writes, Writes::Put | Writes::SdkPut) {
+        } else if self.bank().is_none() && !matches!(self.writes, Writes::Put | Writes::SdkPut) {
             errors += usize::from(n != number(busy + stored(world, BUSY, "foreign")));
         }
         Outcome {
             seconds: ratio(last, 1000),
+            seconds_for_most: ratio(most, 1000),
             per_second: ratio(self.events * 1000, last),
             others_wait_ms,
             retries: stored(world, BUSY, "retries"),

@@ -45,7 +45,7 @@ const INSTANCES: &[u64] = &[20, 1, 5, 50];
 pub(super) const CONTENTION: &str = "worst_contention_ratio";
 pub(super) const RECOVERY: &str = "worst_recovery_ratio";
 
-pub(super) const SCENARIOS: [Scenario; 29] = [
+pub(super) const SCENARIOS: [Scenario; 30] = [
     Scenario {
         key: RECOVERY,
         description: "Rate of a backlog that has failed before, to that of a new one, on 24 instances",
@@ -159,6 +159,21 @@ pub(super) const SCENARIOS: [Scenario; 29] = [
         series: series!("" => |size, instances| busy::rate(Writes::ReadThenOrder(20), size, instances, 100)),
         range: (INSTANCES, "instances"),
         limit: Limit::AtLeast(800.0),
+        scales: false,
+    },
+    Scenario {
+        key: "transfers_ratio",
+        description: "Rate of typed transfers among 3 to 50 accounts, to that of the SDK's updates, in batches of 10 and 100. Up to a third lack funds. Both rates count until 99 % of the same backlog.",
+        series: series!(
+            "3 accounts, 10" => |size, instances| busy::transfers(3, 10, size, instances),
+            "3 accounts, 100" => |size, instances| busy::transfers(3, 100, size, instances),
+            "10 accounts, 10" => |size, instances| busy::transfers(10, 10, size, instances),
+            "10 accounts, 100" => |size, instances| busy::transfers(10, 100, size, instances),
+            "50 accounts, 10" => |size, instances| busy::transfers(50, 10, size, instances),
+            "50 accounts, 100" => |size, instances| busy::transfers(50, 100, size, instances)
+        ),
+        range: (&[20, 1, 2, 5], "instances"),
+        limit: Limit::AtLeast(0.35),
         scales: false,
     },
     Scenario {
