@@ -88,6 +88,12 @@ fn the_conditions_of_rare_seeds_pass() {
     }
 }
 
+/// An event adds to a string beside a false floor, in a net write that another member's floor cancels.
+#[test]
+fn an_invalid_addition_outranks_a_false_floor_although_dynamodb_has_not_tried_it() {
+    passes(&Case::draw_conditions(9812));
+}
+
 #[test]
 fn without_guards_generated_handlers_differ_from_the_loop_only_if_they_race() {
     let mutants: Vec<Case> = (1..=12).map(|seed| Case::draw(seed).without_guards()).collect();

@@ -188,11 +188,14 @@ impl Explanation {
                 && all().zip(&member.commit.intents).all(|((reason, net), intent)| {
                     net.is_none() || reason.code == CancelCode::None && !intent.has_conditions()
                 });
-            let is_valid = |(reason, net): (&CancelReason, &Option<usize>)| {
-                reason.code == CancelCode::None || net.is_some() && reason.code == CancelCode::ConditionalCheckFailed
+            let is_valid = |((reason, net), intent): ((&CancelReason, &Option<usize>), &Intent)| match reason.code {
+                CancelCode::None => true,
+                // DynamoDB has not tried the additions of this net write, so the returned item must allow them.
+                CancelCode::ConditionalCheckFailed => net.is_some() && !intent.adds_to_other_type(reason.item.as_ref()),
+                _ => false,
             };
             // A later group can then refuse it without asking DynamoDB whether its other actions are valid.
-            let is_checked = is_definite && !positions.is_empty() && all().all(is_valid);
+            let is_checked = is_definite && !positions.is_empty() && all().zip(&member.commit.intents).all(is_valid);
             // The failure of a net write can be that of another member.
             let own = |(reason, net): (&CancelReason, &Option<usize>)| {
                 if net.is_none() || reason.code.is_temporary() {

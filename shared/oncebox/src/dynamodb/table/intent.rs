@@ -106,6 +106,13 @@ impl Intent {
         self.typed.as_ref().is_some_and(|write| write.probe == Probe::FoundNoCause)
     }
 
+    /// Returns whether the write adds to an attribute of `item` that is neither a number nor `NULL`.
+    pub(crate) fn adds_to_other_type(&self, item: Option<&Item>) -> bool {
+        let edits = self.typed.iter().flat_map(|write| write.parts.edits());
+        let additions = edits.filter(|(_, edit)| matches!(edit, Edit::Add { .. }));
+        additions.filter_map(|(name, _)| item?.get(name)).any(|value| !value.is_n() && !value.is_null())
+    }
+
     /// Turns `action` into a probe, and returns whether that was possible.
     pub(crate) fn probe(&mut self, action: &mut TransactWriteItem) -> bool {
         self.typed.iter_mut().for_each(|typed| typed.probe = Probe::ForCopy);
