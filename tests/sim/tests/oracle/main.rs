@@ -94,6 +94,12 @@ fn an_invalid_addition_outranks_a_false_floor_although_dynamodb_has_not_tried_it
     passes(&Case::draw_conditions(9812));
 }
 
+/// An event has two false conditions. The one with `Rerun` was true in a cancelled net write, whose copy is gone.
+#[test]
+fn a_condition_that_held_only_after_another_members_write_is_tested_again() {
+    passes(&Case::draw_conditions(17062));
+}
+
 #[test]
 fn without_guards_generated_handlers_differ_from_the_loop_only_if_they_race() {
     let mutants: Vec<Case> = (1..=12).map(|seed| Case::draw(seed).without_guards()).collect();

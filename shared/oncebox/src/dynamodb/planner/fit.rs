@@ -117,8 +117,8 @@ impl Group {
                 NetWrite::Item { fold, .. } => self.net(item).is_some() && fold.after().is_some(),
                 NetWrite::Timer(_) => true,
             });
-            let needs_copy =
-                intent.guard.is_some() || trial.and_then(|trial| trial.write).is_some_and(Typed::has_conditions);
+            // In a net write, its conditions can have been true only after the writes of other members.
+            let needs_copy = intent.guard.is_some() || intent.can_fold() && intent.has_conditions();
             is_copy_certain || commit.is_checked && !needs_copy
         })
     }
