@@ -110,7 +110,7 @@ impl Intent {
     pub(crate) fn adds_to_other_type(&self, item: Option<&Item>) -> bool {
         let edits = self.typed.iter().flat_map(|write| write.parts.edits());
         let additions = edits.filter(|(_, edit)| matches!(edit, Edit::Add { .. }));
-        additions.filter_map(|(name, _)| item?.get(name)).any(|value| !value.is_n() && !value.is_null())
+        additions.filter_map(|(name, _)| item?.get(name)).any(|value| !can_add_to(value))
     }
 
     /// Turns `action` into a probe, and returns whether that was possible.
@@ -290,7 +290,7 @@ impl Typed {
         self.parts.edits().iter().find_map(|(name, edit)| {
             // A floor is false for any other type, so DynamoDB does not get to the addition.
             let is_cause = matches!(edit, Edit::Add { floor, .. } if was_invalid || floor.is_some());
-            let value = item.get(name).filter(|value| is_cause && !value.is_n() && !value.is_null())?;
+            let value = item.get(name).filter(|value| is_cause && !can_add_to(value))?;
             let (kind, remedy) = if value.is_s() {
                 ("a string, which is how insert, put and set store a decimal type", "read the item, add in Rust and put it")
             } else {
@@ -333,4 +333,9 @@ impl Parts {
     fn edits_mut(&mut self) -> &mut [(String, Edit)] {
         if let Operation::Update(edits) = &mut self.operation { edits } else { &mut [] }
     }
+}
+
+/// A typed addition counts `NULL` as 0.
+fn can_add_to(value: &AttributeValue) -> bool {
+    value.is_n() || value.is_null()
 }
