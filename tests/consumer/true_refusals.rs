@@ -7,7 +7,7 @@ use fastrand::Rng;
 use oncebox::consumer::{Builder, Consumer};
 use oncebox::dynamodb::CancelCode::{None as Passed, TransactionConflict};
 use oncebox::dynamodb::{Item, Write, to_item};
-use oncebox::effect::OnConditionFailed::Stale;
+use oncebox::effect::OnConditionFailed::{Rerun, Stale};
 use oncebox::effect::{Change, Insert};
 use oncebox::event::Envelope;
 use oncebox::prelude::*;
@@ -248,4 +248,39 @@ async fn an_addition_to_a_full_item_outranks_a_false_floor() {
         let verdicts = bank.verdicts(bank.consumer().on_type("Step", transfer), batch([('A', 'B', 1)])).await;
         assert_eq!(verdicts, ["transient"]);
     }
+}
+
+/// The first event cancels the net write of B before DynamoDB tries the fee. The commit of the second drops the copy of B.
+#[tokio::test(start_paused = true)]
+async fn an_addition_to_a_string_outranks_a_false_floor_although_dynamodb_has_not_tried_it() {
+    let bank = Bank::with(&[('A', json!(0))]);
+    bank.memory.put_value("accounts", json!({"id": "B", "cents": 0, "fees": "0.50"}));
+    let handler = async |event: Message<String>| {
+        Ok::<_, HandlerError>(match event.as_str() {
+            "debit" => debit('B', 1),
+            "credit" => Effects::new().apply(account('B').add("cents", 1)),
+            _ => debit('A', 1).apply(account('B').add("fees", 1)),
+        })
+    };
+    assert_eq!(bank.verdicts(bank.consumer().on_type("Step", handler), batch(["fee"])).await, ["permanent"]);
+    let verdicts = bank.verdicts(bank.consumer().on_type("Step", handler), batch(["debit", "credit", "fee"])).await;
+    assert_eq!(verdicts, ["stale", "applied", "permanent"]);
+}
+
+/// B is paid only in a net write that the empty account A cancels. The commit of the first event drops the copy of B.
+#[tokio::test(start_paused = true)]
+async fn a_condition_that_held_only_after_another_members_write_is_tested_again() {
+    let bank = Bank::with(&[('A', json!(0))]);
+    bank.memory.put_value("accounts", json!({"id": "B", "state": "new"}));
+    let handler = async |event: Message<String>| {
+        let next = Table::new("accounts", ["id"]).folding().item('B').set("state", event.as_str());
+        Ok::<_, HandlerError>(match event.as_str() {
+            "open" => Effects::new().apply(next.if_eq("state", "new")),
+            "paid" => debit('A', 1).apply(next),
+            _ => debit('A', 1).apply_or(next.if_eq("state", "paid"), Rerun),
+        })
+    };
+    assert_eq!(bank.verdicts(bank.consumer().on_type("Step", handler), batch(["closed"])).await, ["transient"]);
+    let verdicts = bank.verdicts(bank.consumer().on_type("Step", handler), batch(["open", "paid", "closed"])).await;
+    assert_eq!(verdicts, ["applied", "stale", "transient"]);
 }
