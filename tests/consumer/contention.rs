@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::dynamodb::CancelCode::{ConditionalCheckFailed, None as Passed, TransactionConflict};
 use oncebox::dynamodb::{Item, Page, Query, Store, StoreError, Table, WriteError};
-use oncebox::effect::{Effects, Reads};
+use oncebox::effect::{Effects, OnConditionFailed, Reads};
 use oncebox::event::Message;
 use oncebox::outbox::{CommitError, Outbox, Transaction};
 use oncebox_testing::{
@@ -256,6 +256,20 @@ fn a_busy_item_is_given_up_soon_if_the_queue_has_other_work() {
     };
     assert!(time_for(&["b", "a"]) < Duration::from_millis(100));
     assert!(time_for(&["a"]) > Duration::from_secs(3));
+}
+
+#[test]
+fn the_record_of_a_refusal_is_no_other_work() {
+    async fn pay_or_skip(event: Message<Payment>) -> Result<Effects, HandlerError> {
+        Ok(Effects::new().update_or(pay(&event.account)?, OnConditionFailed::Stale))
+    }
+    let scenario = given().consumer(|kit| builder(kit).on(pay_or_skip).build());
+    scenario.kit().store().on(Operation::Transact, Fault::cancelled([Passed, ConditionalCheckFailed]));
+    let scenario = scenario.when(payment("a", Pay)).then_verdicts(["stale"]);
+
+    let scenario = scenario.with_constant_fault(Fault::cancelled([Passed, TransactionConflict]));
+    let scenario = scenario.when(payment("a", Pay)).then_retried([0]);
+    assert!(elapsed(&scenario) > Duration::from_secs(3), "{:?}", elapsed(&scenario));
 }
 
 /// Otherwise, a message that stops the process takes along more of its neighbours, and each record is polled twice.

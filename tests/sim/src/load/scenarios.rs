@@ -173,7 +173,7 @@ pub(super) const SCENARIOS: [Scenario; 30] = [
             "50 accounts, 100" => |size, instances| busy::transfers(50, 100, size, instances)
         ),
         range: (&[20, 1, 2, 5], "instances"),
-        limit: Limit::AtLeast(0.35),
+        limit: Limit::AtLeast(0.5),
         scales: false,
     },
     Scenario {

@@ -256,7 +256,10 @@ impl Turn<'_> {
             return Err(NotCommitted::Outdated);
         }
         commit.sources = sources;
-        lock(&database.pace).arrive(commit.targets(), now);
+        // The record of a refusal has none of the event's items, and would look like other work that waits for the instance.
+        if !self.was_refused() {
+            lock(&database.pace).arrive(commit.targets(), now);
+        }
         self.wait(deadline, |planner| planner.submit(self.id, commit, began, last_attempt)).await
     }
 
@@ -299,6 +302,10 @@ impl Turn<'_> {
         // A run that has not ended was stopped by the deadline.
         let has_given_up = state.is_busy || state.run.is_some();
         (has_given_up && losses.are_hopeless(state.sources)).then_some(losses)
+    }
+
+    fn was_refused(&self) -> bool {
+        lock(&self.coordinator.state).planner.members.get(&self.id).is_some_and(|member| member.was_refused)
     }
 
     async fn wait(&self, deadline: Deadline, news: impl FnOnce(&mut Planner)) -> Result<(), NotCommitted> {
