@@ -163,7 +163,7 @@ pub(super) const SCENARIOS: [Scenario; 30] = [
     },
     Scenario {
         key: "transfers_ratio",
-        description: "Rate of typed transfers among 3 to 50 accounts, to that of the SDK's updates, in batches of 10 and 100. Up to a third lack funds. Both rates count until 99 % of the same backlog.",
+        description: "Rate of typed transfers among 3 to 50 accounts, to that of the SDK's updates, in batches of 10 and 100. Up to a third lack funds. Both rates are measured until 99 % of the same backlog is done.",
         series: series!(
             "3 accounts, 10" => |size, instances| busy::transfers(3, 10, size, instances),
             "3 accounts, 100" => |size, instances| busy::transfers(3, 100, size, instances),
