@@ -21,6 +21,7 @@ ALL = (
     "66841718",
     "12d869cd",
     "995af7f3",
+    "21ade5df",
 )
 
 # The first release has another layout, and test_first.py is its own check.
