@@ -15,3 +15,4 @@ mod repeats;
 mod restores;
 mod sameness;
 mod shop;
+mod unknown_outcomes;

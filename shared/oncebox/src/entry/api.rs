@@ -16,7 +16,7 @@ use serde_json::{Map, Value, json};
 use super::caller::{ANONYMOUS, Peer};
 use super::env::OnFailedRequest;
 use super::function::Invoke;
-use super::problem::{ApiError, Kind, ProblemParts};
+use super::problem::{ApiError, COMMIT_HAS_KEY, Kind, ProblemParts};
 use super::producer::Producer;
 use super::request::{KEY_HEADER, is_from_http_api, method, missing_key, parse_body, parse_key};
 use super::sameness::Content;
@@ -177,7 +177,7 @@ impl Endpoint {
         match self.outbox.explain(failure, Some(&once)).await {
             NotDecided::Repeated(RepeatedRequest::Same(first)) => Ok(first.body),
             NotDecided::Repeated(other) => Err(CommitError::from(other).into()),
-            NotDecided::Commit(error) => Err(error.into()),
+            NotDecided::Commit(error) => Err(COMMIT_HAS_KEY.sync_scope(true, || error.into())),
             NotDecided::Refused(refusal) => Err(refusal),
         }
     }

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::Error;
-use crate::dynamodb::{INVALID_KEY, StoreError, TOKEN_REFUSAL};
+use crate::dynamodb::{INVALID_KEY, StoreError, TOKEN_REFUSAL, WriteError};
 use crate::effect::error::{self, Permanent};
 use crate::outbox::CommitError;
 use crate::telemetry::redacted_message;
@@ -15,7 +15,8 @@ use crate::telemetry::redacted_message;
 /// | Error | Status |
 /// |---|---|
 /// | An invalid key or page token in a read, or a [`Permanent`] | 400 |
-/// | A [`CommitError`] | 409, 410, 422, 500 or 503 |
+/// | [`CommitError::OutcomeUnknown`], which a client must not simply repeat | 504 |
+/// | Another [`CommitError`] | 409, 410, 422, 500 or 503 |
 /// | Any other | 500 |
 // It does not implement `Error`, because the conversion from any error would then overlap with the one from itself.
 #[derive(derive_more::Debug)]
@@ -47,7 +48,7 @@ pub(super) enum Kind {
     NotStorable,
     Failed,
     Unavailable,
-    /// A request without a key may have been committed.
+    /// The request may have been committed, and no key would prevent a second write.
     OutcomeUnknown,
 }
 
@@ -83,6 +84,9 @@ pub(super) struct FailureCause(pub(super) String);
 tokio::task_local! {
     /// Whether the router's current request can commit with an `Idempotency-Key`.
     pub(super) static USES_KEY: bool;
+    /// Whether the library has put the request's key into the commit whose failure it is answering. It is unset for a route's own
+    /// `Outbox::run` or `Outbox::commit`, which ignore the header.
+    pub(super) static COMMIT_HAS_KEY: bool;
 }
 
 /// Returns what a client is told about a failure that is not its own.
@@ -167,6 +171,18 @@ impl ApiError {
         (status, headers, json!({ "type": kind.uri(), "status": status, "detail": detail }).to_string())
     }
 
+    /// Tells the client to repeat the request only if its key prevents a second write.
+    fn of_unknown_outcome() -> Self {
+        let unknown = "it is unknown whether the request was carried out";
+        match COMMIT_HAS_KEY.try_get() {
+            Ok(true) => Self::of(503, Kind::Unavailable, failure_text()),
+            Ok(false) => {
+                Self::of(504, Kind::OutcomeUnknown, format!("{unknown}; with an Idempotency-Key, it is safe to repeat"))
+            }
+            Err(_) => Self::of(504, Kind::OutcomeUnknown, format!("{unknown}; check that before you repeat it")),
+        }
+    }
+
     pub(super) fn of_commit(error: &CommitError) -> Self {
         let failed = |status, kind, detail| Self::of(status, kind, detail).because(error);
         match error {
@@ -194,9 +210,8 @@ impl ApiError {
             CommitError::Invalid(_) | CommitError::Rejected(_) | CommitError::AlreadyCommitted { .. } => {
                 failed(500, Kind::Failed, failure_text())
             }
-            CommitError::Unavailable(_) | CommitError::OutcomeUnknown { .. } | CommitError::Busy { .. } => {
-                failed(503, Kind::Unavailable, failure_text())
-            }
+            CommitError::OutcomeUnknown { .. } => Self::of_unknown_outcome().because(error),
+            CommitError::Unavailable(_) | CommitError::Busy { .. } => failed(503, Kind::Unavailable, failure_text()),
         }
     }
 }
@@ -209,7 +224,9 @@ impl<E: Into<Error>> From<E> for ApiError {
         }
         let code = error.downcast_ref::<StoreError>().map(|error| error.code.as_str());
         let is_permanent = error.is::<Permanent>();
-        if error::KnownCause::of(&*error) == error::KnownCause::InvalidToken {
+        if wraps_unknown_outcome(&*error) {
+            Self::of_unknown_outcome().because(&*error)
+        } else if error::KnownCause::of(&*error) == error::KnownCause::InvalidToken {
             Self::of(400, Kind::InvalidToken, TOKEN_REFUSAL)
         } else if code == Some(INVALID_KEY) || is_permanent {
             let detail = "a value of the request is invalid, such as an id that is empty or too long";
@@ -218,6 +235,12 @@ impl<E: Into<Error>> From<E> for ApiError {
             Self::of(500, Kind::Failed, failure_text()).because(&*error).with_remedy_for::<E>()
         }
     }
+}
+
+/// Looks for the source of `CommitError::OutcomeUnknown`, because anyhow and `#[error(transparent)]` hide that error's own type.
+fn wraps_unknown_outcome(error: &(dyn std::error::Error + 'static)) -> bool {
+    std::iter::successors(Some(error), |&error| error.source())
+        .any(|error| matches!(error.downcast_ref(), Some(WriteError::OutcomeUnknown { .. })))
 }
 
 #[cfg(feature = "router")]

@@ -14,7 +14,7 @@ use super::size::{LATER_HEADERS, MAX_PAYLOAD, payload_bytes};
 use super::stored;
 use crate::effect::Reads;
 use crate::entry::caller::Peer;
-use crate::entry::problem::{ApiError, Kind};
+use crate::entry::problem::{ApiError, COMMIT_HAS_KEY};
 use crate::inbox::{IdempotentRequest, MAX_ROUTER_RESPONSE, RepeatedRequest, StoredResponse};
 use crate::outbox::{CommitError, NotDecided, Transaction};
 use crate::sync::lock;
@@ -227,14 +227,9 @@ impl Commit {
     }
 
     fn answer(&self, error: CommitError) -> ApiError {
-        let can_write_twice = matches!(error, CommitError::OutcomeUnknown { .. }) && !self.exchange.has_key();
-        let default = if can_write_twice {
-            let detail =
-                "it is unknown whether the request was carried out; with an Idempotency-Key, it is safe to repeat";
-            ApiError::of(504, Kind::OutcomeUnknown, detail).because(&error)
-        } else {
-            ApiError::of_commit(&error)
-        };
+        let has_key = self.exchange.has_key();
+        let can_write_twice = matches!(error, CommitError::OutcomeUnknown { .. }) && !has_key;
+        let default = COMMIT_HAS_KEY.sync_scope(has_key, || ApiError::of_commit(&error));
         let is_final = !matches!(error, CommitError::RequestInProgress) && !matches!(default.status(), 503 | 504);
         let is_lost = matches!(error, CommitError::RequestLost);
         let is_true = |own: &Response| {
@@ -249,7 +244,9 @@ impl Commit {
                 is_final || says_to_repeat || own.status().is_server_error()
             }
         };
-        self.on_error.as_ref().map(|answer| answer(error)).filter(is_true).map_or(default, ApiError::response)
+        // The user's answer can call `ApiError::from`, which must then return the default.
+        let own = self.on_error.as_ref().map(|answer| COMMIT_HAS_KEY.sync_scope(has_key, || answer(error)));
+        own.filter(is_true).map_or(default, ApiError::response)
     }
 }
 

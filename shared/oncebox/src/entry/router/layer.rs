@@ -175,6 +175,8 @@ impl Exchange {
             Ok(Some(RepeatedRequest::Same(first))) => stored::replay(first, &self.method).map_err(ApiError::from),
             Ok(Some(RepeatedRequest::Lost)) => Err(CommitError::RequestLost.into()),
             Ok(_) => return None,
+            // The route may have committed without the key, and the answer to this error would invite a second write.
+            Err(_) if status == StatusCode::GATEWAY_TIMEOUT => return None,
             Err(error) => Err(error.into()),
         };
         Some(first.into_response())

@@ -1,0 +1,103 @@
+//! If a commit may have happened, a client is told to repeat its request only if a key prevents a second write.
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing::{MethodRouter, post};
+use oncebox::outbox::CommitError;
+use oncebox::prelude::*;
+use oncebox_testing::{Fault, HttpRequest, Operation};
+use serde_json::{Value, json};
+
+use crate::shop::{Api, given, last, then_problem};
+
+fn add_one() -> Transaction {
+    Transaction::new().apply(Table::new("orders", ["id"]).item("o-1").add("quantity", 1))
+}
+
+fn serving(route: MethodRouter<Outbox>) -> Api<()> {
+    given().producer_function(|env| env.router("shop", Router::new().route("/", route).with_state(env.outbox())))
+}
+
+fn keyless() -> HttpRequest {
+    HttpRequest::post("/", json!({}))
+}
+
+/// Sends a request while DynamoDB's answers are lost. As the manual says, the client then repeats it after `Retry-After` or
+/// status 500. Returns the first answer, and how often the request has written.
+fn send(api: Api<()>, request: HttpRequest) -> (Api, usize) {
+    let (api, first) = last(api.with_constant_fault(Fault::ResponseLost).when_requested(request.clone()));
+    api.kit().store().always(Operation::Transact, Fault::Pass);
+    let is_repeated = first.header("retry-after").is_some() || first.status() == 500;
+    let api = if is_repeated { api.when_requested(request).then_status(200) } else { api };
+    let writes = api.kit().memory().stream("orders").len();
+    (api, writes)
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ShopError {
+    #[error(transparent)]
+    Commit(#[from] CommitError),
+}
+
+#[test]
+fn a_route_that_commits_through_the_outbox_writes_once() {
+    let run = async |State(outbox): State<Outbox>| outbox.run(async |_| Ok::<_, ApiError>((add_one(), ()))).await;
+    let commit = async |State(outbox): State<Outbox>| Ok::<_, ApiError>(outbox.commit(add_one()).await.map(drop)?);
+    let with_anyhow = async |State(outbox): State<Outbox>| {
+        Ok::<_, ApiError>(outbox.run(async |_| anyhow::Ok((add_one(), ()))).await?)
+    };
+    let with_own_error = async |State(outbox): State<Outbox>| {
+        Ok::<_, ApiError>(outbox.run(async |_| Ok::<_, ShopError>((add_one(), ()))).await?)
+    };
+    for route in [post(run), post(commit), post(with_anyhow), post(with_own_error)] {
+        // Many clients send a key with every request, but these routes do not store it.
+        for request in [keyless(), keyless().key("k")] {
+            let (api, writes) = send(serving(route.clone()), request);
+            assert_eq!(writes, 1);
+            let detail = then_problem(api, 504, "outcome-unknown").body()["detail"].to_string();
+            assert!(!detail.contains("Key"), "{detail}");
+        }
+    }
+}
+
+fn committing(options: fn(Commit) -> Commit) -> Api<()> {
+    serving(post(move |commit: Commit| async move { options(commit).run(async |_| Ok((add_one(), ()))).await }))
+}
+
+#[test]
+#[allow(deprecated, reason = "released programs use env.api")]
+fn a_request_whose_key_is_committed_is_told_to_repeat_and_writes_once() {
+    let apis = || {
+        let handler = async |_: oncebox::ApiRequest<Value>, ()| Ok((add_one(), ()));
+        [
+            committing(|commit| commit),
+            committing(|commit| commit.on_error(ApiError::from)),
+            committing(|commit| commit.on_error(|error| ([("x-shop", "1")], ApiError::from(error)))),
+            given().producer_function(|env| env.api("shop", (), handler)),
+        ]
+    };
+    for (position, api) in apis().into_iter().enumerate() {
+        let api = api.with_constant_fault(Fault::ResponseLost).when_requested(keyless().key("k"));
+        let (api, first) = last(then_problem(api, 503, "unavailable"));
+        assert_eq!((first.header("retry-after"), first.header("x-shop").is_some()), (Some("1"), position == 2));
+
+        api.kit().store().always(Operation::Transact, Fault::Pass);
+        let (api, second) = last(api.when_requested(keyless().key("k")));
+        assert_eq!((second.is_success(), api.kit().memory().stream("orders").len()), (true, 1));
+    }
+}
+
+#[test]
+fn a_route_that_can_take_a_key_recommends_one() {
+    let options: [fn(Commit) -> Commit; 3] = [
+        Commit::key_optional,
+        |commit| commit.key_optional().on_error(ApiError::from),
+        |commit| commit.key_optional().on_error(|_| StatusCode::CONFLICT),
+    ];
+    for options in options {
+        let (api, writes) = send(committing(options), keyless());
+        let detail = then_problem(api, 504, "outcome-unknown").body()["detail"].to_string();
+        assert_eq!((writes, detail.contains("with an Idempotency-Key")), (1, true));
+    }
+}
