@@ -48,6 +48,13 @@ async fn run_twice(commit: Commit, reads: Reads, State(orders): State<Table>) ->
     if first.status().is_success() { first } else { commit.run(put).await }
 }
 
+async fn run_after_timeout(commit: Commit, reads: Reads, State(orders): State<Table>) -> Response {
+    let order = plus_one(&reads, &orders).await;
+    let never = async |_| std::future::pending::<Result<(Transaction, ()), ApiError>>().await;
+    tokio::time::timeout(std::time::Duration::from_secs(1), commit.run(never)).await.unwrap_err();
+    commit.run(async |_| Ok((Transaction::new().apply(orders.put(&order)), ()))).await
+}
+
 #[derive(serde::Deserialize)]
 struct Exists {}
 
@@ -88,7 +95,8 @@ fn an_outdated_write_that_no_run_can_correct_is_sent_once() {
 
 #[test]
 fn a_route_that_reads_with_the_extractor_loses_no_update() {
-    let outdated = [post(read_before), post(read_twice), post(run_twice), post(read_less_inside)];
+    let outdated =
+        [post(read_before), post(read_twice), post(run_twice), post(run_after_timeout), post(read_less_inside)];
     let repeated = [post(read_inside), post(read_with_both)].map(|route| (route, 200));
     for (route, status) in outdated.map(|route| (route, 503)).into_iter().chain(repeated) {
         with_order(Router::new().route("/orders", route))

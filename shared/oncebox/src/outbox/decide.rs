@@ -17,6 +17,21 @@ pub(crate) enum NotDecided<E> {
     Commit(CommitError),
 }
 
+/// What the caller has read before an attempt. The caller gets it back for another attempt, even if its timeout has cancelled this one.
+struct EarlierReads<'a> {
+    run: &'a Run,
+    seen: Seen,
+    /// The length of the read log.
+    logged: usize,
+}
+
+impl Drop for EarlierReads<'_> {
+    fn drop(&mut self) {
+        self.run.put_back(std::mem::take(&mut self.seen));
+        read_log::truncate(self.logged);
+    }
+}
+
 impl Outbox {
     /// Calls `decide`, commits the transaction that it returns, and returns its value.
     ///
@@ -67,12 +82,8 @@ impl Outbox {
         outside: &Run,
         decide: impl AsyncFnOnce(Reads) -> Result<(Transaction, T), E> + Clone,
     ) -> Result<T, NotDecided<E>> {
-        let (earlier, logged) = (outside.take(), read_log::len());
-        let result = self.database.reporting(self.decide_after(&earlier, outside, decide)).await;
-        // The caller can try again, with what it has read.
-        outside.put_back(earlier);
-        read_log::truncate(logged);
-        result
+        let earlier = EarlierReads { run: outside, seen: outside.take(), logged: read_log::len() };
+        self.database.reporting(self.decide_after(&earlier.seen, outside, decide)).await
     }
 
     async fn decide_after<T, E>(
