@@ -6,7 +6,7 @@ use std::ops::RangeBounds;
 use fastrand::Rng;
 use oncebox::dynamodb::{List, ListPage, Table};
 use oncebox::effect::Reads;
-use oncebox_testing::{MemoryStore, database};
+use oncebox_testing::{MemoryStore, ScriptedStore, database};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -82,6 +82,42 @@ async fn any_ranges_and_prefixes_select_what_a_filter_selects() {
             list = list.descending();
         }
         assert_eq!(keys::<String>(&reads, list, None).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_rows_of_an_index_at_an_excluded_bound_cost_at_most_one_query() {
+    for inside in [0, 3, 20, 21, 50] {
+        let memory = MemoryStore::new().table("rows", ["sk"]).index("rows", "by_day", ["pk", "day"]);
+        let days = [("01-15", inside), ("01-01", 1000), ("02-01", 1000), ("00-31", 30), ("02-02", 30)];
+        for (sk, day) in days.iter().flat_map(|(day, count)| std::iter::repeat_n(day, *count)).enumerate() {
+            // A query returns at most 1 MB.
+            memory.put_value("rows", json!({"pk": "a", "sk": sk, "day": day, "body": "x".repeat(3000)}));
+        }
+        let store = ScriptedStore::new(memory);
+        let reads = Reads::new(database(store.clone()));
+        let by_day = Table::new("rows", ["sk"]).list("a").index("by_day", ["pk", "day"]);
+        let up = by_day.range::<&str>((Excluded("01-01"), Excluded("02-01")));
+
+        for list in [up.clone(), up.descending()] {
+            let (mut found, mut token) = (Vec::new(), None);
+            loop {
+                let before = store.calls().len();
+                let page: ListPage<Key<usize>> = reads.page(list.clone().limit(20).after(token)).await.unwrap();
+                assert!(store.calls().len() - before <= 2, "{inside}: {} queries", store.calls().len() - before);
+                found.extend(page.items);
+                token = page.next;
+                if token.is_none() {
+                    break;
+                }
+            }
+            let before = store.calls().len();
+            assert_eq!(reads.all::<Key<usize>>(list).await.unwrap(), found);
+            assert!(store.calls().len() - before <= 2, "{inside}: {} queries", store.calls().len() - before);
+
+            found.sort_by_key(|key| key.sk);
+            assert!(found.iter().map(|key| key.sk).eq(0..inside));
+        }
     }
 }
 
