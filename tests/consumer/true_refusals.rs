@@ -137,6 +137,22 @@ async fn a_conflict_does_not_keep_events_with_conditions_from_folding() {
     assert_eq!((bank.cents('A'), bank.transactions()), (10, 4));
 }
 
+/// Each leader needs a probe for the shop, and then a group that shows the stock.
+#[tokio::test(start_paused = true)]
+async fn a_sale_keeps_folding_while_its_item_sells_out() {
+    let bank = Bank::with(&[('A', json!(90))]).slow();
+    bank.memory.put_value("accounts", json!({"id": "S", "is_open": true}));
+    let buy = async |_: Message<()>| {
+        let shop = Table::new("accounts", ["id"]).folding().item('S');
+        Ok::<_, HandlerError>(debit('A', 1).apply(shop.add("cents", 1).if_eq("is_open", true)))
+    };
+    let verdicts = bank.verdicts(bank.consumer().on_type("Step", buy).concurrency(100), batch([(); 100])).await;
+    let count = |name| verdicts.iter().filter(|verdict| **verdict == name).count();
+    assert_eq!((count("applied"), count("stale"), bank.cents('A'), bank.cents('S')), (90, 10, 0, 90));
+    // The inbox row of each stale event needs a transaction.
+    assert!(bank.transactions() - count("stale") <= 10, "{} transactions", bank.transactions());
+}
+
 /// The failure of a first debit returns the empty account A. An event that waits for B keeps that copy in the planner.
 async fn step(event: Message<String>) -> Result<Effects, HandlerError> {
     let touch = Effects::new().apply(account('B').set("seen", true));

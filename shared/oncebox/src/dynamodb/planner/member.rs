@@ -47,6 +47,8 @@ pub(super) struct Member {
     pub(super) losses: Losses,
     /// How many futile transactions it has led since another process was last in its way.
     pub(super) futile: usize,
+    /// Whether it has sent a probe. Only its first one is not futile, so that the batch still ends.
+    pub(super) has_probed: bool,
 }
 
 /// The module `planner` has the diagram.

@@ -25,7 +25,7 @@
 //! | net write | The one action that replaces all writes of a group to one item. |
 //! | guard | The condition that what a handler has read is unchanged. |
 //! | floor | The limit that `leaving_at_least` gives an addition. A subtraction is an addition too. |
-//! | futile | A transaction that has failed without ending any member, although no other process was in its way. |
+//! | futile | A transaction that has failed without ending any member, although no other process was in its way. A member's first probe does not count. |
 //! | probe | A write that is meant to fail, so that DynamoDB returns the item. |
 //!
 //! A member has *lost* if another process has made its guard false. It is *refused* if its own condition is false. Its handler is

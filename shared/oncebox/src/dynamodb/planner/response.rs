@@ -10,6 +10,7 @@ use super::group::{Group, GroupMember};
 use super::invariants::gets_own_errors;
 use super::member::Member;
 use super::state::{ClosedGroup, Planner};
+use crate::dynamodb::Intent;
 use crate::dynamodb::pace::{Lane, Pace};
 
 /// How long before their last attempt the neighbours of a slow handler begin to hurry.
@@ -49,6 +50,8 @@ impl Planner {
     ) -> bool {
         let (ending, is_throttled) = (Ending::of(&response), matches!(response, Err(Failure::Throttled(_))));
         let is_provisional = |joined: &GroupMember| self.members.get(&joined.id).is_some_and(Member::is_provisional);
+        // The explanation ends a probe, so this comes first.
+        let is_probe = matches!(group.members.as_slice(), [only] if only.commit.intents.iter().any(Intent::is_probe));
         let Explanation { results, lost, returned } = explain(&mut group, response, is_provisional);
         debug_assert!(
             ending == Ending::Committed || gets_own_errors(&group, &results, is_provisional),
@@ -89,7 +92,7 @@ impl Planner {
             // A busy item is where folding matters most.
             self.members.entry(leader).and_modify(|member| member.futile = 0);
         } else if results.iter().all(Option::is_none) {
-            self.count_futile(&mut group);
+            self.count_futile(&mut group, is_probe);
         }
 
         // A handler that runs again after its own false condition keeps its lanes, so that its neighbours cannot change its items.
@@ -106,9 +109,13 @@ impl Planner {
     }
 
     /// Lets the leader of a futile transaction go alone if it has led too many. DynamoDB then decides its own actions.
-    fn count_futile(&mut self, group: &mut Group) {
+    fn count_futile(&mut self, group: &mut Group, is_probe: bool) {
         let Some(GroupMember { id, commit, .. }) = group.members.first_mut() else { return };
         let Some(leader) = self.members.get_mut(id) else { return };
+        if is_probe && !leader.has_probed {
+            leader.has_probed = true;
+            return;
+        }
         leader.futile += 1;
         if leader.must_go_alone() {
             commit.max_group = 1;

@@ -101,6 +101,10 @@ impl Intent {
         self.guard.is_none() && self.typed.as_ref().is_some_and(|write| write.can_fold() && write.needs_copy())
     }
 
+    pub(crate) fn is_probe(&self) -> bool {
+        self.typed.as_ref().is_some_and(Typed::is_probe)
+    }
+
     /// Returns whether DynamoDB has found the write invalid, and its probe has not shown why.
     pub(crate) fn may_be_invalid(&self) -> bool {
         self.typed.as_ref().is_some_and(|write| write.probe == Probe::FoundNoCause)
