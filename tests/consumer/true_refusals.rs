@@ -300,3 +300,57 @@ async fn a_condition_that_held_only_after_another_members_write_is_tested_again(
     let verdicts = bank.verdicts(bank.consumer().on_type("Step", handler), batch(["open", "paid", "closed"])).await;
     assert_eq!(verdicts, ["applied", "stale", "transient"]);
 }
+
+fn folding() -> Table {
+    Table::new("accounts", ["id"]).folding()
+}
+
+/// Runs these steps and a handler that puts the account A as a map. Another process adds `email` just before that handler's read.
+async fn rename_beside(steps: &[&str], read_at: u64) -> Value {
+    #[derive(serde::Deserialize)]
+    struct Exists {}
+    let step = async |event: Message<String>, reads: Reads| {
+        let debit =
+            |effects: Effects, id| effects.apply_or(folding().item(id).subtract("cents", 1).leaving_at_least(0), Stale);
+        // Two payments to A also write the item O, so they share no transaction.
+        let credit = Effects::new().apply(folding().item('A').add("cents", 1)).apply(account('O').set("seen", true));
+        if *event == "read and credit" {
+            reads.get_item::<Exists>(&folding(), 'A').await?;
+        } else if *event != "debit" {
+            sleep(Duration::from_millis(5)).await;
+        }
+        Ok::<_, HandlerError>(match event.as_str() {
+            "debit" => debit(Effects::new(), 'A'),
+            "transfer" => debit(credit, 'B'),
+            _ => credit,
+        })
+    };
+    let rename = async |_: Message<()>, reads: Reads| {
+        // Only a handler that awaits nothing but its `Reads` can run on a copy, so this slow read is its pause.
+        reads.get_item::<Exists>(&folding(), 'B').await?;
+        let mut account: Value = reads.get_item(&folding(), 'A').await?.unwrap();
+        account["name"] = json!("new");
+        Ok::<_, HandlerError>(Effects::new().apply(folding().put(account)))
+    };
+    let bank = Bank::with(&[('A', json!(0)), ('B', json!(0))]).slow();
+    let memory = bank.memory.clone();
+    steps.iter().filter(|step| step.contains("read")).for_each(|_| _ = bank.store.on(Operation::Get, Fault::Pass));
+    bank.store.before(Operation::Get, async move || {
+        sleep(Duration::from_millis(read_at)).await;
+        memory.put_value("accounts", json!({"id": "A", "cents": 0, "name": "old", "email": "ann@example.test"}));
+    });
+    bank.memory.put_value("accounts", json!({"id": "A", "cents": 0, "name": "old"}));
+
+    let events = batch(steps).record("9", &body(9, "Rename", ()));
+    bank.verdicts(bank.consumer().on_type("Step", step).on_type("Rename", rename), events).await;
+    bank.memory.value("accounts", 'A').unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_put_of_a_map_keeps_an_attribute_that_its_handler_has_read_and_an_older_copy_lacks() {
+    let expected = json!({"id": "A", "cents": 1, "name": "new", "email": "ann@example.test"});
+    // At 15 ms, the debit returns the empty account A. At 30 ms, the transfer fails for its payer, so that copy stays.
+    assert_eq!(rename_beside(&["debit", "transfer", "credit"], 20).await, expected);
+    // The credit reads its copy at once, and waits for the debit until 15 ms.
+    assert_eq!(rename_beside(&["debit", "read and credit"], 10).await, expected);
+}

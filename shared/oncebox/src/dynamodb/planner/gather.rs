@@ -121,7 +121,9 @@ impl Planner {
         let is_old = |(lane, origin): (Lane, Id)| {
             self.members.get(&origin).is_some_and(|origin| self.lanes.get(lane).changed > origin.began)
         };
-        if group.origins_of_whole_reads(&commit.seen).any(is_old) {
+        if group.origins_of_whole_reads(&commit.seen).any(is_old)
+            || group.may_lack_attribute(&commit.seen, member.is_provisional())
+        {
             return Err(Misfit::Skipped);
         }
         let has_our_copies = member.basis == Basis::CopiesOf(open.id);

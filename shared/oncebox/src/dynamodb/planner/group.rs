@@ -9,7 +9,7 @@ use aws_sdk_dynamodb::types::TransactWriteItem;
 use super::commit::{FIRST_WRITE, INBOX_ROW, PendingCommit};
 use super::lanes::Id;
 use crate::dynamodb::Intent;
-use crate::dynamodb::guard::{Copies, Seen, View};
+use crate::dynamodb::guard::{Copies, Seen, Sighting, View};
 use crate::dynamodb::item_id::{Address, ItemId};
 use crate::dynamodb::limits::{MAX_ACTIONS, MAX_BYTES, action_bytes};
 use crate::dynamodb::pace::Lane;
@@ -119,6 +119,20 @@ impl Group {
             seen.of(fold.address()).find(|sighting| sighting.view == View::All)?;
             let first = self.members.iter().find(|member| member.nets.contains(&Some(position)))?;
             first.commit.seen.of(fold.address()).next().map(|_| (Lane::of(item), first.id))
+        })
+    }
+
+    /// Returns whether a handler has read all attributes of an item whose copy may lack one that another process has added. That is
+    /// a returned copy, which can have any age, or one without an attribute of the handler's own read of the committed item.
+    pub(super) fn may_lack_attribute(&self, seen: &Seen, is_provisional: bool) -> bool {
+        self.nets.iter().any(|(_, net)| {
+            let NetWrite::Item { fold, was_returned } = net else { return false };
+            let lacks_one = |read: &Sighting| match (fold.before(), &read.item) {
+                (Some(Some(copy)), Some(read)) => read.keys().any(|name| !copy.contains_key(name)),
+                _ => false,
+            };
+            let mut reads = seen.of(fold.address()).filter(|read| read.view == View::All);
+            reads.any(|read| *was_returned || !is_provisional && lacks_one(read))
         })
     }
 
