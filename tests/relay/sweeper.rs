@@ -90,6 +90,16 @@ async fn a_row_that_cannot_be_read_is_counted_and_belongs_to_the_backlog() {
     assert!(swept.backlog_age > Some(OLD), "{:?}", swept.backlog_age);
 }
 
+/// `OUTBOX_TABLE` can name another table by mistake.
+#[tokio::test(start_paused = true)]
+async fn a_row_without_a_partition_key_is_unreadable() {
+    let fixture = Fixture::new();
+    let memory = fixture.memory.clone().table("outbox", ["order_id"]);
+    memory.put_item("outbox", item([("order_id", text("o-1"))]));
+    let swept = fixture.sweep().await;
+    assert_eq!((swept.unreadable, swept.backlog_age > Some(OLD)), (1, true));
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_aggregate_keeps_its_order_across_pages() {
     let fixture = Fixture::new();

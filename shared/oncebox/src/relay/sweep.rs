@@ -209,7 +209,9 @@ impl Sweep<'_> {
                 Some(finished) = running.next() => self.finish(finished),
                 Some(chunk) = chunks.next(), if self.has_room() => match chunk {
                     Ok(mut chunk) => {
-                        chunk.items.retain(|item| item.get(names::PK) != passed.as_ref());
+                        if let Some(passed) = &passed {
+                            chunk.items.retain(|item| item.get(names::PK) != Some(passed));
+                        }
                         if let Some((job, rows)) = self.start(chunk, deadline) {
                             running.push(job.publish(rows, self.settings, self.health));
                         }
