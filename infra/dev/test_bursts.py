@@ -15,7 +15,7 @@ from oncebox_dev.clients import clients, invoke
 from oncebox_dev.emulator import Emulator
 
 PATIENCE_SECONDS = 600
-# Each answer names its process. A request can ask to wait for others, or to call the function's URL.
+# Each answer names its process and its version. A request can ask to wait for others, or to call the function's URL.
 FUNCTION = """
 import json, os, pathlib, time, urllib.request
 
@@ -31,8 +31,14 @@ def handler(event, context):
         time.sleep(0.01)
     (folder / "met").touch()
     own.unlink()
-    return {"statusCode": 200, "body": json.dumps(os.getpid())}
+    return {"statusCode": 200, "body": json.dumps(f"{os.getpid()} VERSION")}
 """
+
+
+def package(version):
+    with zipfile.ZipFile(code := io.BytesIO(), "w") as files:
+        files.writestr("api.py", FUNCTION.replace("VERSION", version))
+    return code.getvalue()
 
 
 class Bursts(unittest.TestCase):
@@ -45,9 +51,7 @@ class Bursts(unittest.TestCase):
 
     def setUp(self):
         self.name, functions = self._testMethodName[:60], self.aws["lambda"]
-        with zipfile.ZipFile(code := io.BytesIO(), "w") as package:
-            package.writestr("api.py", FUNCTION)
-        settings = {"Runtime": "python3.12", "Handler": "api.handler", "Timeout": PATIENCE_SECONDS, "Code": {"ZipFile": code.getvalue()}}
+        settings = {"Runtime": "python3.12", "Handler": "api.handler", "Timeout": PATIENCE_SECONDS, "Code": {"ZipFile": package("old")}}
         functions.create_function(FunctionName=self.name, Role=self.role, **settings)
         url = functions.create_function_url_config(FunctionName=self.name, AuthType="NONE")["FunctionUrl"]
         public = {"FunctionName": self.name, "Principal": "*"}
@@ -87,3 +91,23 @@ class Bursts(unittest.TestCase):
             # This request lets all others end.
             invoke(self.aws, self.name, {"body": json.dumps(self.request | {"together": 1})})
             self.assertLess(len(burst.result()), 40)
+
+    def assert_an_update_reaches_every_later_request(self, waiting):
+        folder = Path(self.request["folder"])
+        with ThreadPoolExecutor(2 + waiting) as background:
+            for _ in range(2 + waiting):
+                background.submit(self.post, self.request | {"together": 100})
+            while len(list(folder.glob("*.running"))) < 2:
+                time.sleep(0.01)
+            self.aws["lambda"].update_function_code(FunctionName=self.name, ZipFile=package("new"))
+            (folder / "met").touch()
+
+        # Requests that wait for each other reach every process of the pool.
+        later = self.processes(3, together=3, folder=self.enterContext(tempfile.TemporaryDirectory()))
+        self.assertEqual([answer.split()[1] for answer in later], ["new"] * 3)
+
+    def test_new_code_answers_after_an_update_while_one_request_waits(self):
+        self.assert_an_update_reaches_every_later_request(waiting=1)
+
+    def test_new_code_answers_after_an_update_while_six_requests_wait(self):
+        self.assert_an_update_reaches_every_later_request(waiting=6)

@@ -95,6 +95,7 @@ def install() -> None:
     app.app, Config.backlog = with_client_port, BACKLOG
     for service in (lambda_svc, apigateway, apigateway_v1):
         wrap(service, "run_reentrant", _in_turn)
+    wrap(lambda_svc, "acquire_worker", _with_current_code)
 
 
 async def _in_turn(run: Original, *arguments: Any, **options: Any) -> Any:
@@ -107,6 +108,15 @@ async def _in_turn(run: Original, *arguments: Any, **options: Any) -> Any:
         return await run(*arguments, **options)
     finally:
         line.leave()
+
+
+def _with_current_code(acquire: Original, name: str, *arguments: Any, **options: Any) -> Any:
+    """Gives a new process the function's current code. A request brings the code from before its wait, and its process would stay in the pool."""
+    worker, reason = acquire(name, *arguments, **options)
+    # The worker has not started, but is in the pool already. So a later update removes it.
+    if reason == "spawn" and options.get("qualifier") == "$LATEST" and (function := lambda_svc._functions.get(name)):
+        worker.code_zip = function["code_zip"]
+    return worker, reason
 
 
 def _ports_of_functions() -> set[int]:
