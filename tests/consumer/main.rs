@@ -37,6 +37,7 @@ mod logs;
 mod message_bodies;
 mod metric_lines;
 mod metrics;
+mod misleading_chains;
 mod no_payload;
 mod ordinary_input;
 mod own_data;

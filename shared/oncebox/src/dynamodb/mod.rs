@@ -59,7 +59,9 @@ pub(crate) use store::{DUE_AT, DUE_SHARD, PAGE_SIZE};
 pub use store::{Page, Query, Store};
 pub use structs::{NotAnItem, to_item};
 pub(crate) use structs::{mismatch, to_put};
-pub(crate) use table::{Action, Actions, INVALID_KEY, INVALID_TOKEN, Intent, Orderings, Review, TOKEN_REFUSAL};
+pub(crate) use table::{
+    Action, Actions, INVALID_KEY, INVALID_TOKEN, Intent, Orderings, Review, TOKEN_REFUSAL, Written,
+};
 pub use table::{IntoAttribute, List, ListPage, Table, Write};
 #[doc(hidden)]
 pub use table::{check_attribute_name, from_item};

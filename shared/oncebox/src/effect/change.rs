@@ -261,7 +261,7 @@ impl ConditionalEffect for ChangeOnce {
             return Existing::Changed;
         };
         let value_of = |token: &str| values.iter().find(|(name, _)| name == token).map(|(_, value)| value);
-        let written = |name: &str| self.change.item.value(name);
+        let written = |name: &str| self.change.item.written(name);
         Orderings::parse(expression, |token| token.strip_prefix('#'), value_of, written)
             .check(&self.change.item.table, existing);
         match on_false {

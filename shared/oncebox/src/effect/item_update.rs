@@ -3,7 +3,7 @@ use std::borrow::Cow;
 use aws_sdk_dynamodb::types::AttributeValue;
 
 use crate::dynamodb::attributes::UpdateExpression;
-use crate::dynamodb::{Checksum, Footprint, Item, check_attribute_name};
+use crate::dynamodb::{Checksum, Footprint, Item, Written, check_attribute_name};
 
 /// The key of an item, and the attributes that a handler sets or adds to.
 #[derive(Clone, derive_more::Debug)]
@@ -75,9 +75,10 @@ impl ItemUpdate {
         self.set.iter().filter(|(name, value)| !value.is_null() && !item.contains_key(name)).map(|(name, _)| name).min()
     }
 
-    /// Returns the value that this update sets.
-    pub(super) fn value(&self, name: &str) -> Option<&AttributeValue> {
-        self.set.iter().find(|(known, _)| known == name).map(|(_, value)| value)
+    /// Returns what this update does to an attribute.
+    pub(super) fn written(&self, name: &str) -> Option<Written<'_>> {
+        let value = self.set.iter().find(|(known, _)| known == name).map(|(_, value)| Written::Value(value));
+        value.or_else(|| self.add.iter().any(|(known, _)| known == name).then_some(Written::Sum))
     }
 
     /// Returns whether this update would leave `item` as it is.

@@ -36,6 +36,7 @@ impl Mistake {
             self,
             Self::UnguardedNewAttribute
                 | Self::ComparesMissingAttribute
+                | Self::MisplacedFloor
                 | Self::TimerReplaced
                 | Self::BodyCut
                 | Self::RefusalStored
@@ -64,7 +65,11 @@ mistakes! {
     ArgumentIgnored = "argument-ignored",
         "Remove the call that has no effect.";
     ComparesMissingAttribute = "compares-missing-attribute",
-        "Read the item, and compare in Rust, where None is older than every value: if stored < Some(new) { … }.";
+        "Read the item into a struct, and compare in Rust instead. With #[serde(default)], a missing counter is 0. With an \
+         Option, None is older than every value: if stored < Some(new) { … }. To refuse such an item on purpose, add if_some.";
+    MisplacedFloor = "misplaced-floor",
+        "Put leaving_at_least directly after the subtraction. If that number may become negative, move its subtraction to the \
+         end of the write.";
     NumberComparedAsText = "number-compared-as-text",
         "Store the attribute as a number, and compare it with a number.";
     UpsertAttributesDiffer = "upsert-attributes-differ",

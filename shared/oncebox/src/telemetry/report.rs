@@ -251,11 +251,18 @@ mod tests {
     }
 
     #[test]
-    fn five_mistakes_are_warnings() {
+    fn six_mistakes_are_warnings() {
         let names = Mistake::ALL.iter().map(|mistake| mistake.name());
         assert_eq!(
             names.filter(|name| MistakeLog::is_warning(name)).collect::<Vec<_>>(),
-            ["unguarded-new-attribute", "compares-missing-attribute", "timer-replaced", "body-cut", "refusal-stored"]
+            [
+                "unguarded-new-attribute",
+                "compares-missing-attribute",
+                "misplaced-floor",
+                "timer-replaced",
+                "body-cut",
+                "refusal-stored"
+            ]
         );
     }
 

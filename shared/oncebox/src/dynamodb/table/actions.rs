@@ -5,9 +5,9 @@ use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 
 use super::comparison::Condition;
 use super::intent::{Intent, Typed};
-use super::ordering::{Ordering, Orderings};
+use super::ordering::{Ordering, Orderings, Written};
 use super::schema::Schema;
-use super::traps::{check_attribute_name, check_put, check_type};
+use super::traps::{check_attribute_name, check_floors, check_put, check_type};
 use super::write::{Edit, Operation, Parts, Write};
 use crate::dynamodb::Item;
 use crate::dynamodb::guard::{Seen, updated_names};
@@ -161,12 +161,13 @@ impl Parts {
         Address { table: &table.name, attributes: &self.key, is_key: true }
     }
 
-    /// Returns the value that the write stores in an attribute.
-    fn written(&self, name: &str) -> Option<&AttributeValue> {
+    /// Returns what the write does to an attribute.
+    fn written(&self, name: &str) -> Option<Written<'_>> {
         match &self.operation {
-            Operation::Put(item) => item.get(name),
+            Operation::Put(item) => item.get(name).map(Written::Value),
             _ => self.edits().iter().find_map(|(edited, edit)| match edit {
-                Edit::Set(value) if edited == name => Some(value),
+                Edit::Set(value) if edited == name => Some(Written::Value(value)),
+                Edit::Add { .. } if edited == name => Some(Written::Sum),
                 _ => None,
             }),
         }
@@ -186,6 +187,7 @@ impl Parts {
             let is_conditional = self.conditions.iter().any(|(_, condition)| !matches!(condition, Condition::Present));
             check_put(self.address(table), item, is_conditional, seen);
         }
+        check_floors(&table.name, self.edits());
         for (name, edit) in self.edits() {
             check_attribute_name(&table.name, name, read);
             if let (Edit::Set(value), Some(read)) = (edit, read) {

@@ -26,7 +26,7 @@ pub(crate) use fold::Fold;
 pub(crate) use intent::{Intent, Review, Typed};
 pub(crate) use list::{INVALID_TOKEN, TOKEN_REFUSAL};
 pub use list::{List, ListPage};
-pub(crate) use ordering::Orderings;
+pub(crate) use ordering::{Orderings, Written};
 pub(crate) use schema::INVALID_KEY;
 pub use table::Table;
 pub use traps::check_attribute_name;

@@ -24,29 +24,51 @@ pub(super) struct Ordering {
     pub(super) is_decimal: bool,
 }
 
+impl Ordering {
+    fn holds_for_zero(&self) -> bool {
+        is_ordered(order_of_numbers(Some(&AttributeValue::N("0".to_owned())), &self.value), self.operator)
+    }
+}
+
+/// What a write does to an attribute.
+pub(crate) enum Written<'a> {
+    Value(&'a AttributeValue),
+    /// It adds or subtracts, and starts at 0.
+    Sum,
+}
+
+/// Why a write that compares an attribute is also meant to give it its first value.
+#[derive(Clone, Copy)]
+enum Purpose {
+    /// It stores the value with which it compares.
+    KeepsNewest,
+    /// It adds to the attribute, and its comparisons hold for 0.
+    Counts,
+}
+
 /// The orderings among the conditions of one write.
 #[derive(Default)]
 pub(crate) struct Orderings {
-    /// With each, whether the write also stores the value in that attribute, as one does that keeps the newest.
-    list: Vec<(Ordering, bool)>,
+    list: Vec<(Ordering, Option<Purpose>)>,
     /// Whether the write has other conditions, which can require an existing item on purpose.
     has_others: bool,
 }
 
 impl Orderings {
-    /// `written` returns the value that the write stores in an attribute. If another condition says that the attribute
-    /// `is_required`, the write is not meant to store a first value.
+    /// If another condition says that an attribute `is_required`, the write is not meant to store its first value.
     pub(super) fn new<'a>(
         list: Vec<Ordering>,
         has_others: bool,
-        written: impl Fn(&str) -> Option<&'a AttributeValue>,
+        written: impl Fn(&str) -> Option<Written<'a>>,
         is_required: impl Fn(&str) -> bool,
     ) -> Self {
-        let with_write = |ordering: Ordering| {
-            let is_written = is_equal(written(&ordering.name), Some(&ordering.value)) && !is_required(&ordering.name);
-            (ordering, is_written)
+        let allows_zero = |name: &str| list.iter().filter(|each| each.name == name).all(Ordering::holds_for_zero);
+        let purpose = |Ordering { name, value, .. }: &Ordering| match written(name).filter(|_| !is_required(name))? {
+            Written::Value(stored) => is_equal(Some(stored), Some(value)).then_some(Purpose::KeepsNewest),
+            Written::Sum => allows_zero(name).then_some(Purpose::Counts),
         };
-        Self { list: list.into_iter().map(with_write).collect(), has_others }
+        let purposes: Vec<_> = list.iter().map(purpose).collect();
+        Self { list: list.into_iter().zip(purposes).collect(), has_others }
     }
 
     /// Finds the orderings in the text of a condition, if all its terms must be true. The functions resolve its placeholders.
@@ -54,7 +76,7 @@ impl Orderings {
         condition: &'a str,
         name_of: impl Fn(&'a str) -> Option<&'a str>,
         value_of: impl Fn(&str) -> Option<&'a AttributeValue>,
-        written: impl Fn(&str) -> Option<&'a AttributeValue>,
+        written: impl Fn(&str) -> Option<Written<'a>>,
     ) -> Self {
         let mut tokens = if condition.contains(['<', '>']) { tokens(condition) } else { Vec::new() };
         if tokens.iter().any(|token| is_keyword(token, &["or", "not"])) {
@@ -94,12 +116,21 @@ impl Orderings {
         };
         let name_of = |token: &str| names?.get(token).map(String::as_str);
         let value_of = |token: &str| values?.get(token);
-        let written = |name: &str| match &action.put {
-            Some(put) => put.item.get(name),
-            None => tokens(&action.update.as_ref()?.update_expression).windows(3).find_map(|window| match *window {
-                [target, "=", value] if name_of(target).unwrap_or(target) == name => value_of(value),
+        let written = |name: &str| {
+            if let Some(put) = &action.put {
+                return put.item.get(name).map(Written::Value);
+            }
+            let is_target = |token: &str| name_of(token).unwrap_or(token) == name;
+            let tokens = tokens(&action.update.as_ref()?.update_expression);
+            (0..tokens.len()).find_map(|start| match *tokens.get(start..)? {
+                // The SDK's two ways to count: `SET n = if_not_exists(n, :zero) + :one`, and `ADD n :one`.
+                [target, "=", "if_not_exists", "(", _, ",", _, ")", "+" | "-", ..] if is_target(target) => {
+                    Some(Written::Sum)
+                }
+                [target, amount, ..] if is_target(target) && amount.starts_with(':') => Some(Written::Sum),
+                [target, "=", value, ..] if is_target(target) => value_of(value).map(Written::Value),
                 _ => None,
-            }),
+            })
         };
         Self::parse(condition.unwrap_or_default(), name_of, value_of, written)
     }
@@ -107,21 +138,31 @@ impl Orderings {
     /// Returns whether a false condition must return the item, because that can show a mistake.
     pub(super) fn needs_item(&self) -> bool {
         let is_digits = |value: &AttributeValue| value.is_s() && numeric(value).is_some();
-        self.list.iter().any(|(ordering, is_written)| *is_written || is_digits(&ordering.value))
+        self.list.iter().any(|(ordering, purpose)| purpose.is_some() || is_digits(&ordering.value))
     }
 
     /// Reports the orderings that go wrong for `item`, which is `None` if it does not exist.
     pub(crate) fn check(&self, table: &str, item: Option<&Item>) {
-        for (Ordering { name, operator, value, is_decimal }, is_written) in &self.list {
-            match item.and_then(|item| item.get(name)).filter(|stored| !stored.is_null()) {
-                None if *is_written && (item.is_some() || !self.has_others) => {
+        let can_create = !self.has_others;
+        // A comparison such as `expires_at > :now` beside a counter requires an existing item on purpose.
+        let can_create_counter = can_create && self.list.iter().all(|(_, purpose)| purpose.is_some());
+        for (Ordering { name, operator, value, is_decimal }, purpose) in &self.list {
+            match (item.and_then(|item| item.get(name)).filter(|stored| !stored.is_null()), purpose) {
+                (None, Some(Purpose::Counts)) if item.is_some() || can_create_counter => {
+                    let name = redacted_name(name);
+                    Mistake::ComparesMissingAttribute.report(format_args!(
+                        "a write to {table} adds to {name} only if the stored value is {operator} a limit, but the item \
+                         has none, and a condition does not count that as 0, so no such write ever succeeds"
+                    ));
+                }
+                (None, Some(Purpose::KeepsNewest)) if item.is_some() || can_create => {
                     let name = redacted_name(name);
                     Mistake::ComparesMissingAttribute.report(format_args!(
                         "a write to {table} sets {name} only if the stored value is {operator} the new one, but the \
                          item has none, so no such write ever succeeds"
                     ));
                 }
-                Some(stored) if !is_decimal && (stored.is_s() || value.is_s()) => {
+                (Some(stored), _) if !is_decimal && (stored.is_s() || value.is_s()) => {
                     let order = order_of_numbers(Some(stored), value);
                     if order.is_some() && is_ordered(order, operator) != compare(Some(stored), operator, value) {
                         let name = redacted_name(name);

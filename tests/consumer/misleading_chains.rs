@@ -1,0 +1,136 @@
+//! A chain that does not do what it says keeps its result, and is reported. Its remedy is right, and is not.
+
+use aws_sdk_dynamodb::types::{AttributeValue, Update};
+use oncebox::dynamodb::Write;
+use oncebox::effect::Change;
+use oncebox::effect::OnConditionFailed::Stale;
+use oncebox::operations::MistakeLog;
+use oncebox::prelude::*;
+use oncebox_testing::{item, number, text};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::fixture::Does::Pay;
+use crate::fixture::{Payment, builder, given, payment};
+
+const EVENTS: usize = 5;
+const NONE: Vec<&str> = Vec::new();
+
+fn stock() -> Table {
+    Table::new("stock", ["id"])
+}
+
+/// Delivers five events, one after the other and then as one batch. Returns the item and the reports, which are the same in both.
+fn deliver<F: Future<Output = Result<Effects, HandlerError>> + Send + 'static>(
+    stored: Option<Value>,
+    handler: impl Fn(Reads) -> F + Clone + Send + Sync + 'static,
+) -> (Value, Vec<&'static str>) {
+    let [single, batched] = [1, EVENTS].map(|size| {
+        let given = stored.iter().fold(given().table("stock", ["id"]), |given, item| given.put("stock", item));
+        let handler = handler.clone();
+        let handle = move |_: Message<Payment>, reads: Reads| handler(reads);
+        let mut scenario = given.consumer(|kit| builder(kit).on(handle).build());
+        for _ in 0..EVENTS / size {
+            scenario = scenario.when_batch((0..size).map(|_| payment("a", Pay)));
+        }
+        (scenario.kit().memory().value("stock", "a").unwrap_or_default(), scenario.kit().mistakes())
+    });
+    assert_eq!(single, batched);
+    single
+}
+
+fn deliver_write(stored: Option<Value>, write: Write) -> (Value, Vec<&'static str>) {
+    deliver(stored, move |_| std::future::ready(Ok(Effects::new().apply_or(write.clone(), Stale))))
+}
+
+#[test]
+fn a_floor_after_an_addition_is_reported_if_a_subtraction_has_none() {
+    assert!(MistakeLog::is_warning("misplaced-floor"));
+    let one = || Some(json!({"id": "a", "available": 1}));
+    let left = |available: i32| json!({"id": "a", "available": available, "reserved": 1 - available});
+    for table in [stock(), stock().folding()] {
+        let take = || table.item("a").subtract("available", 1);
+        let misplaced = take().add("reserved", 1).leaving_at_least(0);
+        assert_eq!(deliver_write(one(), misplaced.clone()), (left(-4), vec!["misplaced-floor"]));
+        let producer = given().table("stock", ["id"]).producer(|kit| kit.outbox());
+        let commit = async |outbox: &Outbox| outbox.commit(Transaction::new().apply(misplaced)).await.unwrap();
+        assert_eq!(producer.when_called(commit).kit().mistakes(), ["misplaced-floor"]);
+
+        assert_eq!(deliver_write(one(), take().leaving_at_least(0).add("reserved", 1)), (left(0), NONE));
+        let both = take().leaving_at_least(0).add("reserved", 1).leaving_at_least(0);
+        assert_eq!(deliver_write(one(), both), (left(0), NONE));
+        let may_be_negative = table.item("a").add("reserved", 1).leaving_at_least(0).subtract("available", 1);
+        assert_eq!(deliver_write(one(), may_be_negative), (left(-4), NONE));
+    }
+}
+
+fn use_one(table: &Table) -> Write {
+    table.item("a").add("used", 1)
+}
+
+/// The items that have no counter yet.
+fn without_counter() -> [Option<Value>; 3] {
+    [None, Some(json!({"id": "a"})), Some(json!({"id": "a", "used": null}))]
+}
+
+#[test]
+fn a_limit_on_a_counter_that_is_missing_is_reported() {
+    for stored in without_counter() {
+        let dropped = (stored.clone().unwrap_or_default(), vec!["compares-missing-attribute"]);
+        for table in [stock(), stock().folding()] {
+            assert_eq!(deliver_write(stored.clone(), use_one(&table).if_lt("used", 3)), dropped);
+            assert_eq!(deliver_write(stored.clone(), use_one(&table).if_ge("used", 0).if_le("used", 2.5)), dropped);
+        }
+        for expression in ["ADD #used :one", "SET #used = if_not_exists(#used, :one) + :one"] {
+            let update = Update::builder().table_name("stock").key("id", text("a")).update_expression(expression);
+            let update = update.condition_expression("#used < :limit").expression_attribute_names("#used", "used");
+            let values = item([(":one", number(1)), (":limit", number(3))]);
+            let update = update.set_expression_attribute_values(Some(values)).build().unwrap();
+            let handler = move |_| std::future::ready(Ok(Effects::new().update_or(update.clone(), Stale)));
+            assert_eq!(deliver(stored.clone(), handler), dropped, "{expression}");
+        }
+    }
+
+    let change = async |_: Message<Payment>| {
+        let change = Change::once("accounts", item([("id", text("a"))])).add("used", AttributeValue::N("1".into()));
+        Ok::<_, HandlerError>(change.only_if("#used < :limit", [(":limit", number(3))], Stale))
+    };
+    let scenario = given().consumer(|kit| builder(kit).on(change).build()).when(payment("a", Pay));
+    assert_eq!(scenario.then_stale().kit().mistakes(), ["compares-missing-attribute"]);
+}
+
+#[test]
+fn a_counter_at_its_limit_or_a_condition_that_excludes_a_missing_one_is_not_reported() {
+    for table in [stock(), stock().folding()] {
+        let counted = deliver_write(Some(json!({"id": "a", "used": 0})), use_one(&table).if_lt("used", 3));
+        assert_eq!(counted, (json!({"id": "a", "used": 3}), NONE));
+        for stored in without_counter() {
+            for write in [
+                table.item("a").subtract("used", 1).if_gt("used", 0),
+                use_one(&table).if_ge("used", 1).if_lt("used", 3),
+                use_one(&table).if_lt("used", 3).if_some("used"),
+            ] {
+                assert_eq!(deliver_write(stored.clone(), write), (stored.clone().unwrap_or_default(), NONE));
+            }
+        }
+        for unknown_voucher in [use_one(&table).if_exists(), use_one(&table).if_gt("expires_at", 7)] {
+            assert_eq!(deliver_write(None, unknown_voucher.if_lt("used", 3)), (Value::Null, NONE));
+        }
+    }
+}
+
+#[test]
+fn a_limit_that_is_compared_in_rust_counts_from_zero() {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Voucher {
+        used: u32,
+    }
+    for stored in [None, Some(json!({"id": "a"}))] {
+        let redeem = async |reads: Reads| {
+            let voucher: Voucher = reads.get_item(&stock(), "a").await?.unwrap_or_default();
+            Ok(if voucher.used < 3 { Effects::new().apply(use_one(&stock())) } else { Effects::new() })
+        };
+        assert_eq!(deliver(stored, redeem), (json!({"id": "a", "used": 3}), NONE));
+    }
+}
