@@ -1,7 +1,7 @@
 //! A call that does not do what its author meant is right or reported.
 
-use oncebox::consumer::Consumer;
-use oncebox::http::{HeaderMap, Response};
+use oncebox::consumer::{Builder, Consumer};
+use oncebox::http::{HeaderMap, Provider, Response};
 use oncebox::prelude::*;
 use oncebox_testing::{Given, Scenario, SqsMessage};
 use oncebox_tests::Paid;
@@ -94,6 +94,86 @@ fn a_method_of_a_call_that_has_no_effect_is_reported() {
     let right =
         || reading(post().key_header("x-request-id").check_response(|_| Ok(())).not_executed_status([503]), |_| ());
     assert!(mistakes(right, located()).is_empty());
+}
+
+/// Returns the request that the provider gets, and the reports.
+fn sent(call: fn() -> HttpCall) -> (reqwest::Request, Vec<&'static str>) {
+    let scenario = calling(call, located()).when(SqsMessage::body(EVENT)).then_applied();
+    (scenario.kit().provider("MAIL").requests().remove(0), scenario.kit().mistakes())
+}
+
+#[test]
+fn a_second_form_is_reported_and_another_body_is_not() {
+    fn with_amount() -> Request {
+        Request::post("/refunds").form(&[("amount", "5")]).unwrap()
+    }
+    fn call(request: Result<Request, HandlerError>) -> HttpCall {
+        HttpCall::idempotent(request.unwrap(), KEY_LIFETIME)
+    }
+    let assert_sent = |call, body: &str, expected: &[&str]| {
+        let (request, reports) = sent(call);
+        assert_eq!((request.body().unwrap().as_bytes().unwrap(), &*reports), (body.as_bytes(), expected));
+    };
+    assert_sent(|| call(with_amount().form(&[("charge", "c")])), "charge=c", &["call-setting-ignored"]);
+    assert_sent(|| call(Request::post("/").form(&[("amount", "5"), ("charge", "c")])), "amount=5&charge=c", &[]);
+    assert_sent(|| call(with_amount().json(&7)), "7", &[]);
+    assert_sent(|| call(with_amount().body("x").form(&[("charge", "c")])), "charge=c", &[]);
+
+    // A stored request must equal the one that the next delivery builds.
+    let stored = Request::post("/refunds").header("content-type", "application/x-www-form-urlencoded").body("amount=5");
+    assert_eq!(with_amount(), stored);
+}
+
+#[test]
+fn an_own_value_in_the_header_of_the_key_is_reported() {
+    fn capture(request: Request) -> HttpCall {
+        HttpCall::idempotent(request, KEY_LIFETIME).key_header("PayPal-Request-Id")
+    }
+    let (with_own, reports) = sent(|| capture(Request::post("/").header("paypal-request-id", "order-1")));
+    assert_eq!(reports, ["call-setting-ignored"]);
+    let (without, reports) = sent(|| capture(Request::post("/")));
+    assert!(reports.is_empty());
+    for request in [with_own, without] {
+        let keys = Vec::from_iter(request.headers().get_all("paypal-request-id"));
+        assert!(matches!(keys[..], [key] if key != "order-1"), "{keys:?}");
+    }
+}
+
+/// Returns the seconds that three calls to the first provider need, and the reports.
+fn limited(wire: fn(Builder, Provider, Provider) -> Builder) -> (i64, Vec<&'static str>) {
+    let given = Given::new().setting("PAY_URL", "https://pay.example").setting("SMS_URL", "https://sms.example");
+    let scenario = given.function(|env| {
+        let consumer = env.consumer("receipts", ()).on(async |_: Message<Paid>| Ok::<_, HandlerError>(post()));
+        wire(consumer, env.provider("PAY"), env.provider("SMS").named("sms"))
+    });
+    scenario.kit().provider("PAY").always(|_| located());
+    let start = scenario.kit().database().now();
+    let events = ["a", "b", "c"].map(|id| {
+        let mut event: serde_json::Value = serde_json::from_str(EVENT).unwrap();
+        event["id"] = id.into();
+        SqsMessage::body(event.to_string())
+    });
+    let scenario = scenario.when_batch(events).then_verdicts(["applied"; 3]);
+    (scenario.kit().database().now().duration_since(start).as_secs(), scenario.kit().mistakes())
+}
+
+#[test]
+fn a_rate_for_each_provider_is_reported_and_the_lowest_rate_limits_both() {
+    let each = |consumer: Builder, pay, sms| consumer.http(pay).calls_per_second(1.0).http(sms).calls_per_second(100.0);
+    assert_eq!(limited(each), (0, vec!["setting-ignored"]));
+    let before =
+        |consumer: Builder, pay, sms| consumer.calls_per_second(1.0).http(pay).calls_per_second(100.0).http(sms);
+    assert_eq!(limited(before), (0, vec!["setting-ignored"]));
+
+    let right: [fn(Builder, Provider, Provider) -> Builder; 4] = [
+        |consumer, pay, sms| consumer.http(pay).calls_per_second(1.0).http(sms),
+        |consumer, pay, sms| consumer.http(pay).calls_per_second(1.0).http(sms).calls_per_second(1.0),
+        |consumer, pay, sms| consumer.http(pay).http(sms).calls_per_second(100.0).calls_per_second(1.0),
+        |consumer, pay, _| consumer.calls_per_second(100.0).http(pay).calls_per_second(1.0),
+    ];
+    for wire in right {
+        assert_eq!(limited(wire), (2, vec![]));
+    }
 }
 
 #[test]

@@ -76,6 +76,18 @@ pub struct Request {
     /// Whether `segment` has refused a value. Such a request is never stored or sent.
     #[debug(skip)]
     pub(crate) has_invalid_segment: bool,
+    #[debug(skip)]
+    pub(crate) has_form: HasForm,
+}
+
+/// Whether `form` has set the body. That is not stored, and so no part of a request's value.
+#[derive(Clone, Default, Eq)]
+pub(crate) struct HasForm(bool);
+
+impl PartialEq for HasForm {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 impl Request {
@@ -84,7 +96,14 @@ impl Request {
     /// `path` is not encoded, so `/`, `?`, `&`, `+` and `..` keep their meaning in it. Pass data through
     /// [`segment`](Self::segment) and [`query`](Self::query), and not through `format!`.
     pub fn new(method: Method, path: impl Into<String>) -> Self {
-        Self { method, path: path.into(), headers: Vec::new(), body: Vec::new(), has_invalid_segment: false }
+        Self {
+            method,
+            path: path.into(),
+            headers: Vec::new(),
+            body: Vec::new(),
+            has_invalid_segment: false,
+            has_form: HasForm(false),
+        }
     }
 
     /// Creates a `POST` request, with a `path` as for [`new`](Self::new).
@@ -152,9 +171,8 @@ impl Request {
     }
 
     /// Sets the body.
-    pub fn body(mut self, body: impl Into<Vec<u8>>) -> Self {
-        self.body = body.into();
-        self
+    pub fn body(self, body: impl Into<Vec<u8>>) -> Self {
+        Self { body: body.into(), has_form: HasForm(false), ..self }
     }
 
     /// Sets a JSON body, and the content type `application/json` unless the request has one.
@@ -171,7 +189,7 @@ impl Request {
     }
 
     /// Sets a form as the body, and the content type `application/x-www-form-urlencoded` unless the request has one.
-    /// `pairs` is a list of names and values, a map or a struct.
+    /// `pairs` is a list of names and values, a map or a struct. A second form replaces the first, so pass all pairs at once.
     ///
     /// # Errors
     /// Returns a permanent error if `pairs` has another shape, or a nested value.
@@ -185,7 +203,13 @@ impl Request {
     /// ```
     pub fn form<T: Serialize + ?Sized>(self, pairs: &T) -> Result<Self, HandlerError> {
         let body = encode_pairs("form", pairs)?;
-        Ok(self.default_content_type("application/x-www-form-urlencoded").body(body))
+        if self.has_form.0 {
+            Mistake::CallSettingIgnored.report("a second .form(…) replaces the first; pass all pairs to one .form(…)");
+        }
+        Ok(Self {
+            has_form: HasForm(true),
+            ..self.default_content_type("application/x-www-form-urlencoded").body(body)
+        })
     }
 
     fn default_content_type(self, content_type: &str) -> Self {

@@ -412,7 +412,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     }
 
     /// Limits the calls that **one process** starts in a second, for each provider (default: no limit, at least 0.1).
-    /// Divide the provider's limit by the number of instances that the function can have.
+    /// Divide the provider's limit by the number of instances that the function can have. All providers get the same rate.
     ///
     /// A call waits for its turn. If the invocation has too little time for that, its message is delivered again.
     #[cfg(feature = "http")]
@@ -650,6 +650,8 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         if self.inner.processor.committer.outbox.is_some() {
             self.inner.processor.decoders.warn_of_uninherited_extensions();
         }
+        #[cfg(feature = "http")]
+        self.inner.processor.committer.database.reporter.enter(|| self.inner.processor.calls.report_replaced_rate());
         self.inner.processor.open_tables();
         Consumer { inner: Arc::new(self.inner), queue: self.queue, state: PhantomData }
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use super::config::{CallInterval, Config};
 use crate::call::pending::PendingCall;
@@ -9,6 +10,7 @@ use crate::call::{ClientCall, Execution, Gates, check_not_pending};
 use crate::effect::Effects;
 use crate::engine::{Attempt, Committer, Delivery, Verdict};
 use crate::http::{HttpCall, HttpSender, Provider};
+use crate::telemetry::Mistake;
 
 /// A call that a handler has returned.
 #[derive(Debug)]
@@ -31,6 +33,10 @@ pub(super) struct Calls {
     pub(super) gates: Gates,
     /// What is wrong with the rate limit.
     invalid_rate: Option<&'static str>,
+    /// The interval of the builder's last rate, and how many providers there were then.
+    last_rate: Option<(Duration, usize)>,
+    /// Whether a rate has replaced another one after a further provider, as if each provider had its own.
+    has_rate_per_provider: bool,
 }
 
 impl Calls {
@@ -48,8 +54,23 @@ impl Calls {
 
     pub(super) fn limit_rate(&mut self, rate: f64) {
         match CallInterval::of_rate(rate) {
-            Ok(CallInterval(interval)) => self.gates.interval = interval,
+            Ok(CallInterval(interval)) => {
+                let providers = self.providers.len();
+                let earlier = self.last_rate.replace((interval, providers));
+                self.has_rate_per_provider |= earlier.is_some_and(|(old, then)| old != interval && then < providers);
+                self.gates.interval = interval;
+            }
             Err(problem) => self.invalid_rate = Some(problem),
+        }
+    }
+
+    /// With a single provider, a second rate is meant to replace the first.
+    pub(super) fn report_replaced_rate(&self) {
+        if self.has_rate_per_provider && self.providers.len() > 1 {
+            Mistake::SettingIgnored.report(
+                "the last .calls_per_second(…) replaces the earlier rate, because all providers have the same limit; keep \
+                 only the lowest rate",
+            );
         }
     }
 

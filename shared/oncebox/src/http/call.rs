@@ -168,7 +168,7 @@ impl HttpCall {
         self
     }
 
-    /// Sets the header of the idempotency key (default: `Idempotency-Key`).
+    /// Sets the header in which the consumer sends the key that it has generated (default: `Idempotency-Key`).
     pub fn key_header(mut self, name: impl Into<String>) -> Self {
         match &mut self.plan.idempotency {
             Idempotency::Key { header, .. } => *header = name.into(),

@@ -10,6 +10,7 @@ use crate::call::pending::PendingCall;
 use crate::call::{CallResult, CallSender, Idempotency, Plan};
 use crate::dynamodb::Database;
 use crate::engine::{RecordTrace, Verdict};
+use crate::telemetry::Mistake;
 use crate::time::Deadline;
 
 pub(crate) struct HttpSender<'a> {
@@ -39,7 +40,12 @@ impl<'a> HttpSender<'a> {
         if let Idempotency::Key { header, .. } = &plan.idempotency {
             let name = HeaderName::try_from(header).map_err(|_| format!("the header name {header:?} is invalid"))?;
             let key = HeaderValue::try_from(&pending.idempotency_key).map_err(|error| error.to_string())?;
-            request.headers_mut().insert(name, key);
+            if request.headers_mut().insert(name, key).is_some() {
+                Mistake::CallSettingIgnored.report(format_args!(
+                    "the generated idempotency key replaces your own header {header}; remove that header, and keep \
+                     .key_header(…)"
+                ));
+            }
         }
         Ok(request)
     }
