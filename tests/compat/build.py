@@ -82,6 +82,8 @@ def compile_file(source: Path, output: Path, crates: Crates, *flags: str, tool: 
     output.parent.mkdir(parents=True, exist_ok=True)
     folders = sorted({today()["serde"].parent, *(file.parent for file in crates.values())})
     arguments = [str(source), "--edition=2024", "-o", str(output), *flags, *(f"-Ldependency={folder}" for folder in folders)]
+    # Only LTO needs the bitcode, which takes a fifth of the time.
+    arguments += ["-Cembed-bitcode=no"] if tool == "rustc" else []
     arguments += [f"--extern={file.stem.removeprefix('lib').partition('-')[0]}={file}" for file in sorted(crates.values())]
     # The files of a commit do not change, so they are compiled again only with other dependencies.
     inputs = repr((arguments, sorted(file.stat().st_mtime_ns for file in crates.values())))
@@ -137,14 +139,22 @@ class Package:
         """Writes the library's rustdoc with its hidden items, which programs can use like any other.
 
         It documents a copy without `#[doc(hidden)]`, because rustdoc's flag for this is unstable and moves items to other paths.
-        The result lacks the implementations of a trait that another crate hides.
+        The result lacks the implementations of a trait that another crate hides. It is written again only after a change.
         """
+        files = sorted([self.folder / "Cargo.toml", *(self.folder / "src").rglob("*.rs"), *crates.values()])
+        inputs = repr((sorted(self.enabled & self.features.keys()), [(str(file), file.stat().st_mtime_ns) for file in files]))
+        stamp = out / f"{self.name}.inputs"
+        if stamp.exists() and stamp.read_text() == inputs:
+            return out
+
         with tempfile.TemporaryDirectory() as folder:
             shutil.copy(self.folder / "Cargo.toml", folder)
             for file in shutil.copytree(self.folder / "src", Path(folder, "src")).rglob("*.rs"):
                 file.write_text(file.read_text().replace("#[doc(hidden)]", ""))
             copy = Package(Path(folder), *self.enabled)
-            return copy.compile(copy.root, out, crates, f"--crate-name={self.name.replace('-', '_')}", "--cap-lints=allow", tool="rustdoc")
+            copy.compile(copy.root, out, crates, f"--crate-name={self.name.replace('-', '_')}", "--cap-lints=allow", tool="rustdoc")
+        stamp.write_text(inputs)
+        return out
 
     def check(self, out: Path, crates: Crates, *flags: str, tool: str = "rustc") -> Crates:
         """Checks the library and the programs, as `cargo check` does."""

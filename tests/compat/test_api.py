@@ -6,11 +6,11 @@ import unittest
 from pathlib import Path
 
 from api import breaks
-from build import OUT, ROOT, Package, sources, today
+from build import ROOT, Package, sources, today
 from releases import NEWEST, RELEASES
 
 sys.path.append(str(ROOT / "shared"))
-from public_api import public_api  # noqa: E402
+from public_api import DOCS, public_api  # noqa: E402
 
 
 def released(commit, crate):
@@ -21,7 +21,7 @@ class Api(unittest.TestCase):
     def test_nothing_is_removed_or_changed(self):
         for crate in ("oncebox", "oncebox-testing"):
             package = Package(ROOT / "shared" / crate, "aws", "operations", "router")
-            listed = public_api(crate, package.document_all(OUT / "doc", today()))
+            listed = public_api(crate, package.document_all(DOCS, today()))
             for commit in RELEASES:
                 with self.subTest(crate=crate, release=commit):
                     if found := breaks(released(commit, crate), listed):

@@ -3,11 +3,19 @@
 import unittest
 
 from build import HERE, OUT, compile_file, for_each, released, run, today
-from releases import BEFORE_FINAL_DISCARDS, NEWEST, RELEASES, in_between
+from releases import BEFORE_FINAL_DISCARDS, IS_QUICK, NEWEST, RELEASES, in_between
 
 BUILT = OUT / "stored"
 # Building a release takes about a minute. One that is left out stores the same format as the one before it.
-COMPARED = [commit for commit in RELEASES if commit == NEWEST or (HERE / "stored" / f"since_{commit}.rs").exists()]
+FIRST_OF_FORMATS = [commit for commit in RELEASES if (HERE / "stored" / f"since_{commit}.rs").exists()]
+# The newest release has the newest format, so a quick run needs no second release of that format.
+COMPARED = list(dict.fromkeys([*(FIRST_OF_FORMATS[:-1] if IS_QUICK else FIRST_OF_FORMATS), NEWEST]))
+
+
+def programs_of(version):
+    """Returns the programs that the libraries of a release, or today's, can run."""
+    releases = RELEASES if version == "today" else RELEASES[: RELEASES.index(version) + 1]
+    return [f"since_{commit}" for commit in FIRST_OF_FORMATS if commit in releases]
 
 
 def run_beside(commit, program, *dependencies):
@@ -23,22 +31,21 @@ def run_beside(commit, program, *dependencies):
 class Stored(unittest.TestCase):
     def test_each_version_opens_what_the_other_wrote(self):
         common = {name: today()[name] for name in ("aws-sdk-dynamodb", "axum", "serde", "serde_json", "tokio")}
-        crates, comparisons, jobs = dict(common), [], []
-        for program in sorted(HERE.glob("stored/since_*.rs")):
-            commits = COMPARED[COMPARED.index(program.stem.removeprefix("since_")) :]
-            jobs += [(program, version) for version in (*commits, "today")]
-            comparisons += [f"compare!({program.stem}_with_{commit}, {program.stem}_with_today);\n" for commit in commits]
-        rollbacks = "".join(f"roll_back!(since_f67e256_with_{commit});" for commit in COMPARED)
+        crates = dict(common)
+        comparisons = [f"compare!({name}_with_{commit}, with_{commit}, {name});\n" for commit in COMPARED for name in programs_of(commit)]
+        rollbacks = "".join(f"roll_back!(with_{commit});" for commit in COMPARED)
         comparisons.append(f"mod a_call_that_today_discarded_is_not_made_again {{ {rollbacks} }}\n")
 
-        def build(job):
-            program, version = job
-            name, libraries = f"{program.stem}_with_{version}", today() if version == "today" else released(version)
+        def build(version):
+            """One crate has all programs of a version, so that the library's generic code is compiled once."""
+            name, libraries = f"with_{version}", today() if version == "today" else released(version)
             used = common | {name: libraries[name] for name in ("oncebox", "oncebox-testing")}
-            crates[name] = compile_file(program, BUILT / f"lib{name}.rlib", used, f"--crate-name={name}", "--crate-type=lib")
+            root = BUILT / f"{name}.rs"
+            root.write_text("".join(f'#[path = "{HERE}/stored/{each}.rs"]\npub mod {each};\n' for each in programs_of(version)))
+            crates[name] = compile_file(root, BUILT / f"lib{name}.rlib", used, f"--crate-name={name}", "--crate-type=lib")
 
-        for_each(COMPARED, released)
-        for_each(jobs, build)
+        BUILT.mkdir(parents=True, exist_ok=True)
+        for_each([*COMPARED, "today"], build)
         (BUILT / "comparisons.rs").write_text("".join(comparisons))
         folders = {f"-Ldependency={libraries['oncebox'].parent}" for libraries in (today(), *map(released, COMPARED))}
         main, listed = HERE / "stored" / "main.rs", str(BUILT / "comparisons.rs")

@@ -9,21 +9,24 @@ use serde_json::Value;
 type Tables = BTreeMap<&'static str, Vec<HashMap<String, AttributeValue>>>;
 
 macro_rules! compare {
-    ($released:ident, $today:ident) => {
-        mod $released {
+    ($name:ident, $version:ident, $program:ident) => {
+        mod $name {
+            use ::with_today::$program as today;
+            use ::$version::$program as released;
+
             #[tokio::test(start_paused = true)]
             async fn today_opens_what_the_release_wrote() {
-                ::$today::open(super::of_other_executable(::$released::write().await)).await;
+                today::open(super::of_other_executable(released::write().await)).await;
             }
 
             #[tokio::test(start_paused = true)]
             async fn the_release_opens_what_today_wrote() {
-                ::$released::open(super::of_other_executable(::$today::write().await)).await;
+                released::open(super::of_other_executable(today::write().await)).await;
             }
 
             #[tokio::test(start_paused = true)]
             async fn today_writes_every_attribute_that_the_release_wrote() {
-                super::assert_nothing_lost(::$released::write().await, ::$today::write().await);
+                super::assert_nothing_lost(released::write().await, today::write().await);
             }
         }
     };
@@ -31,10 +34,11 @@ macro_rules! compare {
 
 /// Only in this direction, because releases before format 4 delete a call when its message is discarded.
 macro_rules! roll_back {
-    ($released:ident) => {
+    ($version:ident) => {
         #[tokio::test(start_paused = true)]
-        async fn $released() {
-            ::$released::open_discarded_call(since_f67e256_with_today::write_discarded_call().await).await;
+        async fn $version() {
+            let discarded = with_today::since_f67e256::write_discarded_call().await;
+            ::$version::since_f67e256::open_discarded_call(discarded).await;
         }
     };
 }
