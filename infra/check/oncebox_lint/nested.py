@@ -18,6 +18,22 @@ LOCATION = {"AWS::Serverless::Application": "Location", "AWS::CloudFormation::St
 NO_VALUE, UNKNOWN = {"Ref": "AWS::NoValue"}, {"Ref": "AWS::Unknown"}
 VARIABLE = re.compile(r"\$\{([^!}][^}]*)\}")
 
+# By the content of their files. Every consumer nests the same file, and reading it takes most of the rules' time.
+_templates: dict[bytes, Json] = {}
+
+
+def _read_template(file: Path) -> Json | None:
+    """Returns a template with SAM's Globals applied, or None if the file has no template. Copy it before you change it."""
+    content = file.read_bytes()
+    if content not in _templates:
+        body = decode(str(file))[0]
+        if not isinstance(body, dict):
+            return None
+        template = Template(str(file), body, ["us-east-1"])
+        template.transform()
+        _templates[content] = template.template
+    return _templates[content]
+
 
 class Interface(NamedTuple):
     """A nested stack and its parent, as they are written. Only the arguments are resolved."""
@@ -79,13 +95,11 @@ class Stack:
         if not isinstance(location, str) or "://" in location:
             return
         file = (self._file.parent / location).resolve()
-        body = decode(str(file))[0] if file.is_file() else None
-        if not isinstance(body, dict) or self._is_within(file):
+        body = _read_template(file) if file.is_file() else None
+        if body is None or self._is_within(file):
             self.unreadable[self._prefix + name] = f"{location} is {'nested in itself' if body else 'missing or not a template'}"
             return
-        template = Template(str(file), body, ["us-east-1"])
-        template.transform()  # applies SAM's Globals
-        self._nested[name] = Stack(without_dates(template.template), file, self, name)
+        self._nested[name] = Stack(without_dates(body), file, self, name)
         self.unreadable |= self._nested[name].unreadable
 
     def _is_within(self, file: Path) -> bool:
