@@ -29,6 +29,9 @@ sys.path.append(str(ROOT / "infra" / "dev"))
 REQUIREMENTS = HERE / "requirements"
 # The newest Python on which an environment with this package installs. The strictest limit comes first.
 NEWEST_PYTHON = {"aws-sam-cli": (3, 14), "aws-sam-translator": (3, 15)}
+# Templates and the models of the AWS SDK are large trees that stay in memory. By default, Python's garbage collector spends up to a
+# fifth of the tools' time on searching them. A .pth file runs this line at every start of an environment's Python.
+FEWER_COLLECTIONS = "import gc; gc.set_threshold(50_000, 20, 20)\n"
 
 
 def _target() -> Path:
@@ -62,6 +65,8 @@ def ensure(name: str, python: Path | None = None) -> Path:
             _run([str(python or sys.executable), "-m", "venv", "--clear", str(LOCAL / name)])
             _run([str(python_of(name)), "-m", "pip", "install", "--quiet", "--disable-pip-version-check",
                   "--no-input", "--no-compile", "--require-hashes", "--no-deps", "-r", str(requirements)])
+            for packages in (LOCAL / name).glob("lib/*/site-packages"):
+                (packages / "fewer_collections.pth").write_text(FEWER_COLLECTIONS)
             # Written last, so that an interrupted installation starts again.
             stamp.write_text(wanted)
     return python_of(name)

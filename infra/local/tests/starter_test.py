@@ -40,6 +40,8 @@ def create_workspace(project: Path = WORKSPACE / "shop") -> None:
     manifest = lists.sub(lambda found: re.sub(r'"(.+?)"', r'"oncebox/\1"', found[0]), manifest)
     manifest = manifest.replace('path = "', 'path = "oncebox/').replace("members = [", f'members = ["{project.name}", ', 1)
     (workspace / "Cargo.toml").write_text(manifest)
+    # With Clippy as the compiler, a newer manifest would compile the library again for each test.
+    shutil.copystat(ROOT / "Cargo.toml", workspace / "Cargo.toml")
     shutil.copy(ROOT / "Cargo.lock", workspace)
     (workspace / "rustfmt.toml").touch()  # else the format of this repository applies to the project
 
