@@ -215,7 +215,7 @@ check-page: .local/nextest build browser ## test the page on phone and desktop, 
 
 .PHONY: check-whole
 check-whole: .local/nextest build ## run the whole cases of the tests that compute for minutes, of which CI runs a part
-	WHOLE=1 $(NEXTEST) nextest run $(TESTS) --all-targets -E '$(call any,package,catalog oncebox-sim)'
+	WHOLE=1 $(NEXTEST) nextest run $(TESTS) --all-targets -E '$(call any,package,catalog oncebox-sim oncebox-explore) | $(call any,binary,consumer relay docs)'
 
 .PHONY: check-shells
 check-shells: ## paste each kind of command that the CLI suggests into interactive zsh and bash

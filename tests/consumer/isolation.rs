@@ -16,13 +16,14 @@ use crate::fixture::{RETRY_WINDOW, builder, given, handle, paid, payment, paymen
 fn every_record_of_a_batch_has_its_own_verdict() {
     let kinds =
         [(Pay, "applied"), (FailTemporarily, "transient"), (Panic, "transient"), (FailPermanently, "permanent")];
-    let batch = || kinds.into_iter().cycle().take(10_000);
+    let records = oncebox_tests::case(1_000, 10_000);
+    let batch = || kinds.into_iter().cycle().take(records);
     payments()
         .timeout(Duration::from_secs(900))
         .when_batch(batch().map(|(does, _)| payment("a", does)))
         .then_verdicts(batch().map(|(_, verdict)| verdict))
-        .then_retried((0..10_000).filter(|index| [1, 2].contains(&(index % 4))))
-        .then_item("accounts", ["a"], paid(2_500));
+        .then_retried((0..records).filter(|index| [1, 2].contains(&(index % 4))))
+        .then_item("accounts", ["a"], paid((records / 4).try_into().unwrap()));
 }
 
 #[test]

@@ -189,7 +189,8 @@ async fn a_long_message_finishes_on_both_kinds_of_queue() {
 
 #[tokio::test(start_paused = true)]
 async fn ten_times_the_events_take_about_ten_times_the_requests() {
-    assert!(requests_for(20_000, false).await <= 11 * requests_for(2_000, false).await);
+    let times = oncebox_tests::case(4, 10);
+    assert!(10 * requests_for(times * 2_000, false).await <= 11 * times * requests_for(2_000, false).await);
 }
 
 #[tokio::test(start_paused = true)]

@@ -86,7 +86,8 @@ mod tests {
 
     #[test]
     fn every_note_is_mailed_once_despite_an_outage_and_a_crash_at_every_request() {
-        system().crash_at_every_request().run(|run| {
+        let orders = oncebox_tests::case(vec![0], vec![0, 100]);
+        system().seeds(orders).crash_at_every_request().run(|run| {
             let provider = run.provider("MAIL");
             provider.always(|_| Response::new(503, ""));
             add(run, "a");

@@ -31,3 +31,8 @@ pub use aws_sdk_dynamodb;
 pub use futures::future::Either;
 pub use oncebox;
 pub use write_only::WriteOnly;
+
+/// Returns the whole case of a test that computes for long in `make check-whole`, and otherwise the smaller one.
+pub fn case<T>(smaller: T, whole: T) -> T {
+    if std::env::var("WHOLE").as_deref() == Ok("1") { whole } else { smaller }
+}

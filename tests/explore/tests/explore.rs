@@ -23,9 +23,14 @@ fn assert_found(mutant: Mutant, depth: usize, only: &str, breach: Breach, causes
     );
 }
 
+/// Outside of `make check-whole`, only the scenarios with an HTTP call on a FIFO queue take the second step.
 #[test]
 fn no_history_of_two_steps_breaks_a_rule() {
-    let report = run(2, "", None);
+    let is_whole = std::env::var("WHOLE").as_deref() == Ok("1");
+    if !is_whole {
+        assert_clean(&run(2, "FIFO queue, HTTP", None));
+    }
+    let report = run(if is_whole { 2 } else { 1 }, "", None);
     assert_clean(&report);
     assert!(report.states > 1000 && report.has_folded && report.limits.contains(&Limit::SendAgain), "{report:?}");
 }

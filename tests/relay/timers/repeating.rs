@@ -104,7 +104,9 @@ async fn check_every_tick(period: Duration, outage: (Down, Duration), has_two_st
 
 async fn check_outages(down: Down) {
     for period in [20 * SECOND, MINUTE, HOUR] {
-        for outage in [HOUR, 270 * MINUTE, 40 * HOUR] {
+        // In the smaller case, the short periods still miss more ticks than an endless loop can have.
+        let longest = oncebox_tests::case((150 * period).min(40 * HOUR), 40 * HOUR);
+        for outage in [HOUR, 270 * MINUTE, longest] {
             check_every_tick(period, (down, outage), false).await;
         }
     }

@@ -13,10 +13,10 @@ fn plans() -> impl Iterator<Item = Plan> {
     (1..=8).map(|seed| Plan { accounts: 5, orders: 12, ..Plan::without_outages(seed) })
 }
 
-/// The plans of the slowest tests, which are all of them only in `make check-whole`. The third has a restore.
-fn first_plans() -> impl Iterator<Item = Plan> {
+/// The plans with these seeds, or all of them in `make check-whole`. The third has a restore.
+fn plans_of(seeds: &[u64]) -> impl Iterator<Item = Plan> {
     let is_whole = std::env::var("WHOLE").as_deref() == Ok("1");
-    plans().filter(move |plan| is_whole || plan.seed <= 3)
+    plans().filter(move |plan| is_whole || seeds.contains(&plan.seed))
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn the_same_seed_gives_the_same_run_in_another_process() {
 
 #[test]
 fn every_event_has_its_effect_once_although_single_calls_fail() {
-    for plan in first_plans() {
+    for plan in plans_of(&[1, 3]) {
         let report = run(&plan, None);
         assert!(report.deliveries > 200 && report.deployments > 0 && report.timers_fired > 0);
         assert!(report.replayed_responses >= 30 && report.final_discards > 0);
@@ -54,7 +54,7 @@ fn every_event_has_its_effect_once_although_single_calls_fail() {
 
 #[test]
 fn every_event_has_its_effect_once_although_signatures_expire_and_answers_are_lost() {
-    for mut plan in plans().take(3) {
+    for mut plan in plans_of(&[3]).take(3) {
         let fault = |failure| Fault { target: Target::DynamoDb, failure, from: 0, until: plan.seconds, share: 0.15 };
         plan.faults = vec![fault(Failure::ExpiresSignatures), fault(Failure::LosesAnswers)];
         let report = run(&plan, None);
@@ -64,7 +64,7 @@ fn every_event_has_its_effect_once_although_signatures_expire_and_answers_are_lo
 
 #[test]
 fn a_restore_that_ends_with_status_0_has_named_every_difference() {
-    for plan in plans() {
+    for plan in plans_of(&[1, 2, 3]) {
         assert_eq!(oncebox_sim::restore_desk(&plan), [], "{plan:?}");
     }
 }
@@ -108,7 +108,7 @@ fn a_function_that_cannot_start_for_9_hours_never_sees_its_messages() {
 
 #[test]
 fn the_mistake_of_every_mutant_is_found() {
-    for plan in first_plans() {
+    for plan in plans_of(&[3]) {
         let findings = run(&plan, Some(Mutant::Control)).findings;
         assert!(findings.is_empty(), "without a mistake: {findings:?}");
     }
