@@ -1,5 +1,7 @@
 //! If a commit may have happened, a client is told to repeat its request only if a key prevents a second write.
 
+use std::time::Duration;
+
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -50,7 +52,15 @@ fn a_route_that_commits_through_the_outbox_writes_once() {
     let with_own_error = async |State(outbox): State<Outbox>| {
         Ok::<_, ApiError>(outbox.run(async |_| Ok::<_, ShopError>((add_one(), ()))).await?)
     };
-    for route in [post(run), post(commit), post(with_anyhow), post(with_own_error)] {
+    let with_handler_error = async |State(outbox): State<Outbox>| {
+        Ok::<_, ApiError>(outbox.run(async |_| Ok::<_, HandlerError>((add_one(), ()))).await?)
+    };
+    let with_both = async |State(outbox): State<Outbox>| {
+        let result = outbox.run(async |_| Ok::<_, HandlerError>((add_one(), ()))).await;
+        Ok::<_, ApiError>(result.map_err(anyhow::Error::from)?)
+    };
+    let wrapped = [post(with_anyhow), post(with_own_error), post(with_handler_error), post(with_both)];
+    for route in [post(run), post(commit)].into_iter().chain(wrapped) {
         // Many clients send a key with every request, but these routes do not store it.
         for request in [keyless(), keyless().key("k")] {
             let (api, writes) = send(serving(route.clone()), request);
@@ -98,6 +108,26 @@ fn a_route_that_can_take_a_key_recommends_one() {
     for options in options {
         let (api, writes) = send(committing(options), keyless());
         let detail = then_problem(api, 504, "outcome-unknown").body()["detail"].to_string();
-        assert_eq!((writes, detail.contains("with an Idempotency-Key")), (1, true));
+        assert_eq!((writes, detail.contains("before you repeat it, and send future requests with an")), (1, true));
+    }
+}
+
+#[test]
+fn a_run_after_a_cancelled_commit_writes_once() {
+    let route = async |commit: Commit| {
+        let (commit, add) = (commit.key_optional(), async |_| Ok((add_one(), ())));
+        match tokio::time::timeout(Duration::from_millis(500), commit.run(add)).await {
+            Ok(response) => response,
+            Err(_) => commit.run(add).await,
+        }
+    };
+    for (request, status) in [(keyless(), 504), (keyless().key("k"), 200)] {
+        let api = serving(post(route));
+        // DynamoDB commits, its answer is lost, and the retry is slow.
+        let slow = || tokio::time::sleep(Duration::from_secs(1));
+        api.kit().store().on(Operation::Transact, Fault::ResponseLost).before(Operation::Transact, slow);
+
+        let api = api.when_requested(request).then_status(status);
+        assert_eq!(api.kit().memory().stream("orders").len(), 1);
     }
 }

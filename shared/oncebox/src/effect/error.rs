@@ -1,7 +1,7 @@
 use std::error::Error;
 use std::fmt;
 
-use crate::dynamodb::{INVALID_TOKEN, StoreError};
+use crate::dynamodb::{INVALID_TOKEN, StoreError, WriteError};
 use crate::telemetry::redacted_message;
 
 /// The error of a handler, which is temporary unless it is created with [`permanent`](Self::permanent) or caused by
@@ -36,18 +36,31 @@ pub struct HandlerError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KnownCause {
     InvalidToken,
+    /// A commit may have happened.
+    OutcomeUnknown,
     Other,
 }
 
 impl KnownCause {
     pub(crate) fn of(error: &(dyn Error + 'static)) -> Self {
-        let of_one = |error: &(dyn Error + 'static)| match error.downcast_ref::<StoreError>() {
-            Some(error) => (error.code == INVALID_TOKEN).then_some(Self::InvalidToken),
-            None => error.downcast_ref::<Permanent>().map(|error| error.cause),
+        let of_one = |error: &(dyn Error + 'static)| {
+            // The `WriteError` is the source of a `CommitError`, whose own type anyhow and `#[error(transparent)]` hide.
+            if error.is::<UnknownOutcome>() || matches!(error.downcast_ref(), Some(WriteError::OutcomeUnknown { .. })) {
+                return Some(Self::OutcomeUnknown);
+            }
+            match error.downcast_ref::<StoreError>() {
+                Some(error) => (error.code == INVALID_TOKEN).then_some(Self::InvalidToken),
+                None => error.downcast_ref::<Permanent>().map(|error| error.cause),
+            }
         };
         std::iter::successors(Some(error), |&error| error.source()).find_map(of_one).unwrap_or(Self::Other)
     }
 }
+
+/// The text of a temporary [`HandlerError`] whose cause is [`KnownCause::OutcomeUnknown`], as an [`Error`].
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct UnknownOutcome(String);
 
 impl HandlerError {
     /// Converts any error, including those that `?` cannot convert, such as `anyhow::Error` and boxed errors.
@@ -94,7 +107,11 @@ impl<E: Error + Send + Sync + 'static> From<E> for HandlerError {
 // These three let `?` pass on the errors of `Reads` in handlers with another error type.
 impl From<HandlerError> for Box<dyn Error + Send + Sync> {
     fn from(error: HandlerError) -> Self {
-        if error.permanent { Box::new(Permanent::from_handler(error)) } else { error.reason.into() }
+        match error.cause {
+            _ if error.permanent => Box::new(Permanent::from_handler(error)),
+            KnownCause::OutcomeUnknown => Box::new(UnknownOutcome(error.reason)),
+            KnownCause::InvalidToken | KnownCause::Other => error.reason.into(),
+        }
     }
 }
 
@@ -107,7 +124,14 @@ impl From<HandlerError> for Box<dyn Error> {
 #[cfg(feature = "consumer")]
 impl From<HandlerError> for anyhow::Error {
     fn from(error: HandlerError) -> Self {
-        if error.permanent { Self::new(Permanent::from_handler(error)) } else { Self::msg(error.reason) }
+        match error.cause {
+            _ if error.permanent => Self::new(Permanent::from_handler(error)),
+            // As a source, because a boxed `anyhow::Error` hides the type of its first error.
+            KnownCause::OutcomeUnknown => {
+                Self::new(UnknownOutcome("its outcome is unknown".to_owned())).context(error.reason)
+            }
+            KnownCause::InvalidToken | KnownCause::Other => Self::msg(error.reason),
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::Error;
-use crate::dynamodb::{INVALID_KEY, StoreError, TOKEN_REFUSAL, WriteError};
+use crate::dynamodb::{INVALID_KEY, StoreError, TOKEN_REFUSAL};
 use crate::effect::error::{self, Permanent};
 use crate::outbox::CommitError;
 use crate::telemetry::redacted_message;
@@ -172,15 +172,15 @@ impl ApiError {
     }
 
     /// Tells the client to repeat the request only if its key prevents a second write.
-    fn of_unknown_outcome() -> Self {
-        let unknown = "it is unknown whether the request was carried out";
-        match COMMIT_HAS_KEY.try_get() {
-            Ok(true) => Self::of(503, Kind::Unavailable, failure_text()),
-            Ok(false) => {
-                Self::of(504, Kind::OutcomeUnknown, format!("{unknown}; with an Idempotency-Key, it is safe to repeat"))
-            }
-            Err(_) => Self::of(504, Kind::OutcomeUnknown, format!("{unknown}; check that before you repeat it")),
-        }
+    pub(super) fn of_unknown_outcome() -> Self {
+        let advice = match COMMIT_HAS_KEY.try_get() {
+            Ok(true) => return Self::of(503, Kind::Unavailable, failure_text()),
+            Ok(false) => ", and send future requests with an Idempotency-Key",
+            Err(_) => "",
+        };
+        let detail =
+            format!("it is unknown whether the request was carried out; check that before you repeat it{advice}");
+        Self::of(504, Kind::OutcomeUnknown, detail)
     }
 
     pub(super) fn of_commit(error: &CommitError) -> Self {
@@ -224,9 +224,10 @@ impl<E: Into<Error>> From<E> for ApiError {
         }
         let code = error.downcast_ref::<StoreError>().map(|error| error.code.as_str());
         let is_permanent = error.is::<Permanent>();
-        if wraps_unknown_outcome(&*error) {
+        let cause = error::KnownCause::of(&*error);
+        if cause == error::KnownCause::OutcomeUnknown {
             Self::of_unknown_outcome().because(&*error)
-        } else if error::KnownCause::of(&*error) == error::KnownCause::InvalidToken {
+        } else if cause == error::KnownCause::InvalidToken {
             Self::of(400, Kind::InvalidToken, TOKEN_REFUSAL)
         } else if code == Some(INVALID_KEY) || is_permanent {
             let detail = "a value of the request is invalid, such as an id that is empty or too long";
@@ -235,12 +236,6 @@ impl<E: Into<Error>> From<E> for ApiError {
             Self::of(500, Kind::Failed, failure_text()).because(&*error).with_remedy_for::<E>()
         }
     }
-}
-
-/// Looks for the source of `CommitError::OutcomeUnknown`, because anyhow and `#[error(transparent)]` hide that error's own type.
-fn wraps_unknown_outcome(error: &(dyn std::error::Error + 'static)) -> bool {
-    std::iter::successors(Some(error), |&error| error.source())
-        .any(|error| matches!(error.downcast_ref(), Some(WriteError::OutcomeUnknown { .. })))
 }
 
 #[cfg(feature = "router")]

@@ -108,6 +108,9 @@ impl Commit {
             let is_unauthorized = response.status() == StatusCode::UNAUTHORIZED;
             *lock(unauthorized) =
                 transaction.response().filter(|_| is_unauthorized).map(|own| (own.clone(), has_writes));
+            if has_writes && once.is_none() {
+                *lock(&self.exchange.progress) = RequestProgress::SendingWithoutKey;
+            }
             Ok((transaction, response))
         };
         let result = match self.writer.outbox.decide_and_commit(&self.exchange.reads, prepare).await {
@@ -187,6 +190,9 @@ impl Commit {
             return Err(
                 "the route calls Commit::run after it has committed; put all writes into one transaction".into()
             );
+        }
+        if *lock(&self.exchange.progress) == RequestProgress::SendingWithoutKey {
+            return Err(ApiError::of_unknown_outcome());
         }
         if !self.is_key_required && !self.exchange.has_key() {
             return Ok(None);

@@ -120,6 +120,8 @@ pub(super) enum RequestProgress {
     /// No `Commit` was extracted: the route commits nothing, or the request was refused earlier.
     Routed,
     Extracted,
+    /// `Commit::run` has a transaction without a key. If the route cancels it now, nobody can find out whether it was committed.
+    SendingWithoutKey,
     /// `Commit::run` has returned an error, and has looked for the first response itself.
     Refused,
     Committed,
@@ -161,7 +163,7 @@ impl Exchange {
     /// Returns whether a response that has not come from `Commit::run` can be the answer to a committed request.
     fn can_be_repeated(&self, status: StatusCode) -> bool {
         let is_open = match *lock(&self.progress) {
-            RequestProgress::Refused | RequestProgress::Committed => false,
+            RequestProgress::SendingWithoutKey | RequestProgress::Refused | RequestProgress::Committed => false,
             RequestProgress::Extracted => true,
             RequestProgress::Routed => !self.method.is_safe() && (status.is_client_error() || status.is_server_error()),
         };
