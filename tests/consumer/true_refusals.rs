@@ -314,27 +314,35 @@ async fn rename_beside(steps: &[&str], read_at: u64) -> Value {
             |effects: Effects, id| effects.apply_or(folding().item(id).subtract("cents", 1).leaving_at_least(0), Stale);
         // Two payments to A also write the item O, so they share no transaction.
         let credit = Effects::new().apply(folding().item('A').add("cents", 1)).apply(account('O').set("seen", true));
-        if *event == "read and credit" {
+        if event.contains("slow") {
+            reads.get_item::<Exists>(&folding(), 'C').await?;
+        }
+        if event.contains("read") {
             reads.get_item::<Exists>(&folding(), 'A').await?;
         } else if *event != "debit" {
             sleep(Duration::from_millis(5)).await;
         }
         Ok::<_, HandlerError>(match event.as_str() {
             "debit" => debit(Effects::new(), 'A'),
-            "transfer" => debit(credit, 'B'),
+            "transfer" | "slow read and transfer" => debit(credit, 'B'),
             _ => credit,
         })
     };
     let rename = async |_: Message<()>, reads: Reads| {
         // Only a handler that awaits nothing but its `Reads` can run on a copy, so this slow read is its pause.
-        reads.get_item::<Exists>(&folding(), 'B').await?;
+        reads.get_item::<Exists>(&folding(), 'D').await?;
         let mut account: Value = reads.get_item(&folding(), 'A').await?.unwrap();
         account["name"] = json!("new");
         Ok::<_, HandlerError>(Effects::new().apply(folding().put(account)))
     };
     let bank = Bank::with(&[('A', json!(0)), ('B', json!(0))]).slow();
     let memory = bank.memory.clone();
-    steps.iter().filter(|step| step.contains("read")).for_each(|_| _ = bank.store.on(Operation::Get, Fault::Pass));
+    for step in steps.iter().filter(|step| step.contains("read")) {
+        if step.contains("slow") {
+            bank.store.before(Operation::Get, move || sleep(Duration::from_millis(read_at + 1)));
+        }
+        bank.store.on(Operation::Get, Fault::Pass);
+    }
     bank.store.before(Operation::Get, async move || {
         sleep(Duration::from_millis(read_at)).await;
         memory.put_value("accounts", json!({"id": "A", "cents": 0, "name": "old", "email": "ann@example.test"}));
@@ -353,4 +361,6 @@ async fn the_put_of_a_map_keeps_an_attribute_that_its_handler_has_read_and_an_ol
     assert_eq!(rename_beside(&["debit", "transfer", "credit"], 20).await, expected);
     // The credit reads its copy at once, and waits for the debit until 15 ms.
     assert_eq!(rename_beside(&["debit", "read and credit"], 10).await, expected);
+    // The handler first runs on the newer copy of a transfer, which fails at 30 ms.
+    assert_eq!(rename_beside(&["debit", "slow read and transfer", "read and credit"], 10).await, expected);
 }
