@@ -68,7 +68,7 @@ mistakes! {
         "Read the item into a struct, and compare in Rust instead. With #[serde(default)], a missing counter is 0. With an \
          Option, None is older than every value: if stored < Some(new) { … }. To refuse such an item on purpose, add if_some.";
     MisplacedFloor = "misplaced-floor",
-        "Put leaving_at_least directly after the subtraction. If that number may become negative, move its subtraction to the \
+        "Put leaving_at_least directly after the subtraction. If you want that number to become negative, move its subtraction to the \
          end of the write.";
     NumberComparedAsText = "number-compared-as-text",
         "Store the attribute as a number, and compare it with a number.";

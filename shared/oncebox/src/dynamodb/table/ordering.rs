@@ -152,7 +152,7 @@ impl Orderings {
                     let name = redacted_name(name);
                     Mistake::ComparesMissingAttribute.report(format_args!(
                         "a write to {table} adds to {name} only if the stored value is {operator} a limit, but the item \
-                         has none, and a condition does not count that as 0, so no such write ever succeeds"
+                         lacks {name}, and a condition does not count that as 0, so no such write ever succeeds"
                     ));
                 }
                 (None, Some(Purpose::KeepsNewest)) if item.is_some() || can_create => {
