@@ -121,12 +121,14 @@ impl Planner {
         let is_old = |(lane, origin): (Lane, Id)| {
             self.members.get(&origin).is_some_and(|origin| self.lanes.get(lane).changed > origin.began)
         };
-        let has_our_copies = member.basis == Basis::CopiesOf(open.id);
-        if group.origins_of_whole_reads(&commit.seen).any(is_old)
-            || group.may_lack_attribute(&commit.seen, has_our_copies)
-        {
+        if group.origins_of_whole_reads(&commit.seen).any(is_old) {
             return Err(Misfit::Skipped);
         }
+        // It leads the next group with its own read, so later members need not overtake it.
+        if group.may_lack_attribute(&commit.seen, member.committed_reads()) {
+            return Err(Misfit::EndsGroup);
+        }
+        let has_our_copies = member.basis == Basis::CopiesOf(open.id);
         let counts = if has_our_copies { !commit.is_disproved } else { !member.is_outdated(&self.lanes) };
         match if counts { group.fit(commit, member.was_refused, &self.returned) } else { Err(Misfit::Outdated) } {
             // A second run on the same copies would end like the first.

@@ -123,16 +123,16 @@ impl Group {
     }
 
     /// Returns whether a handler has read all attributes of an item whose copy may lack one that another process has added. That is
-    /// a returned copy, which can have any age, or one without an attribute that the handler has read outside this group.
-    pub(super) fn may_lack_attribute(&self, seen: &Seen, has_our_copies: bool) -> bool {
+    /// a returned copy, which can have any age, or one without an attribute of the handler's own read of the committed item.
+    pub(super) fn may_lack_attribute(&self, seen: &Seen, committed_reads: Option<&Seen>) -> bool {
         self.nets.iter().any(|(_, net)| {
             let NetWrite::Item { fold, was_returned } = net else { return false };
             let lacks_one = |read: &Sighting| match (fold.before(), &read.item) {
                 (Some(Some(copy)), Some(read)) => read.keys().any(|name| !copy.contains_key(name)),
                 _ => false,
             };
-            let mut reads = seen.of(fold.address()).filter(|read| read.view == View::All);
-            reads.any(|read| *was_returned || !has_our_copies && lacks_one(read))
+            let mut committed = committed_reads.into_iter().flat_map(|reads| reads.of(fold.address()));
+            seen.of(fold.address()).any(|read| read.view == View::All) && (*was_returned || committed.any(lacks_one))
         })
     }
 

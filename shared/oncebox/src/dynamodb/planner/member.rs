@@ -103,6 +103,15 @@ impl Member {
         self.basis != Basis::Committed
     }
 
+    /// Returns what its last run on committed items has read, if that is known.
+    pub(super) fn committed_reads(&self) -> Option<&Seen> {
+        if self.is_provisional() {
+            self.committed_reads.as_ref().map(|(seen, _)| seen)
+        } else {
+            self.commit.as_deref().map(|commit| &commit.seen)
+        }
+    }
+
     pub(super) fn is_slow(&self) -> bool {
         self.commit.as_deref().is_some_and(PendingCommit::is_slow)
     }
