@@ -141,6 +141,61 @@ fn only_a_number_that_grows_guards_the_content_of_a_list() {
     }
 }
 
+/// While one handler finds no booking for a hall, another books it.
+#[test]
+fn a_handler_that_changes_no_row_of_its_list_must_check_the_parent() {
+    async fn mark_as_free(how: Message<String>, reads: Reads) -> Result<Effects, HandlerError> {
+        count(&reads).await?;
+        if !reads.all::<Value>(Table::new("bookings", ["hall", "user"]).list("a")).await?.is_empty() {
+            return Ok(Effects::new());
+        }
+        let effects = Effects::new().apply(items().item("sign").set("is_free", true));
+        Ok(if *how == "checks" { effects.apply(items().item("a")) } else { effects })
+    }
+    for (how, is_marked) in [("only reads", true), ("checks", false)] {
+        let scenario = given(json!({"id": "a", "n": 0}))
+            .table("bookings", ["hall", "user"])
+            .function(|env| env.consumer("halls", ()).on_type("Step", mark_as_free))
+            .before_commit(|memory| {
+                memory.put_value("bookings", json!({"hall": "a", "user": "bob"}));
+                memory.put_value("items", json!({"id": "a", "n": 1}));
+            })
+            .when(does(how))
+            .then_applied();
+        assert_eq!(scenario.kit().memory().value::<Value>("items", "sign").is_some(), is_marked, "{how}");
+    }
+}
+
+#[test]
+fn an_item_from_an_index_is_collected_once_if_its_second_read_decides() {
+    #[derive(Deserialize)]
+    struct Invoice {
+        id: String,
+        status: String,
+    }
+    async fn collect(_: Message<String>, reads: Reads) -> Result<Effects, HandlerError> {
+        let mut effects = Effects::new();
+        for found in reads.all::<Invoice>(items().list("open").index("by_status", ["status"])).await? {
+            let invoice: Option<Invoice> = reads.get_item(&items(), &found.id).await?;
+            if invoice.is_some_and(|invoice| invoice.status == "open") {
+                effects = effects.apply(items().item(found.id).set("status", "collected").add("n", 1));
+            }
+        }
+        Ok(effects)
+    }
+    let given = given(json!({"id": "a", "status": "open"}))
+        .index("items", "by_status", ["status"])
+        .strict();
+    given
+        .system()
+        .function(|env| env.consumer("invoices", ()).on_type("Step", collect), ["Step"])
+        .run(|run| {
+            (0..2).for_each(|_| run.publish(does("collect")));
+            run.settle();
+            assert_eq!(run.item("items", "a")["n"], 1);
+        });
+}
+
 /// A mapper such as PynamoDB loads an item, and saves all of it on the condition that its version is unchanged.
 #[tokio::test]
 async fn a_mapper_that_locks_by_a_version_notices_only_writes_that_raise_it() {

@@ -12,9 +12,11 @@ macro_rules! from_catalog {
 
 mod absent_rows;
 mod adoption_after;
+mod adoption_steps;
 mod busy_items;
 mod calls;
 mod changes;
+mod conditions;
 mod consumer;
 mod digest;
 mod effects;
@@ -24,6 +26,7 @@ mod large_jobs;
 mod late_events;
 mod ledger;
 mod limits_of_guards;
+mod money;
 mod opentelemetry;
 #[rustfmt::skip] // It has the default format, as in the reader's project.
 #[path = "../../templates/starter/src/lib.rs"]

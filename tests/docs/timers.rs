@@ -31,7 +31,7 @@ async fn hold(
     reads: Reads,
     reservations: Table,
 ) -> Result<Effects, HandlerError> {
-    // The payment can arrive first.
+    // The payment can arrive first. Skip only the hold then, and no other work of this event.
     if reads.get_item::<Reservation>(&reservations, &event.id).await?.is_some() {
         return Ok(Effects::new());
     }
@@ -46,8 +46,8 @@ async fn pay(
     reservations: Table,
 ) -> Result<Effects, HandlerError> {
     let found: Option<Reservation> = reads.get_item(&reservations, &event.id).await?;
-    if found.is_some_and(|reservation| reservation.status == "expired") {
-        return Err(HandlerError::permanent("the hold has expired, so refund the payment"));
+    if found.is_some_and(|reservation| reservation.status != "held") {
+        return Err(HandlerError::permanent("the hold has expired or is paid already, so refund the payment"));
     }
     let paid = reservations.item(&event.id).set("status", "paid");
     Ok(Effects::new().apply(paid).cancel::<HoldEnded>(&event.id, "unpaid"))
@@ -138,6 +138,36 @@ fn a_payment_cancels_the_timer_and_wins_against_one_that_has_fired() {
         .when(&HoldEnded { id: "r-1".into() })
         .then_applied()
         .then_has("reservations", "r-1", json!({ "status": "paid" }));
+}
+
+#[test]
+fn a_second_payment_is_quarantined() {
+    let given = Given::new().strict().table("reservations", ["id"]);
+    let paid = given.function(holds).when(&PaymentReceived { id: "r-1".into() }).then_applied();
+    paid.when(&PaymentReceived { id: "r-1".into() }).then_verdicts(["permanent"]);
+}
+
+/// The kit filters only by type, so this looks at the event that waits.
+#[test]
+fn a_repeating_timer_from_before_gets_an_attribute_only_from_its_handler() {
+    for sets_attribute in [false, true] {
+        let renew = move |event: Message<Tick>| async move {
+            let tick = Tick::clone(&event);
+            let next =
+                if sets_attribute { Emit::new(&tick).attribute("tenant", "acme") } else { Emit::new(&tick) };
+            Ok::<_, HandlerError>(Effects::new().schedule("hourly", HOUR, next))
+        };
+        let system = Given::new()
+            .strict()
+            .system()
+            .function(move |env| env.consumer("ticks", ()).on(renew), ["Tick"]);
+        system.seeds([0]).run(|shop| {
+            shop.publish(&Tick { id: "m-1".into() });
+            shop.wait(3 * HOUR);
+            let waiting: serde_json::Value = serde_json::from_str(&shop.kit().timers()[0].body).unwrap();
+            assert_eq!(waiting["messageattributes"] == "tenant", sets_attribute);
+        });
+    }
 }
 
 fn system() -> System {

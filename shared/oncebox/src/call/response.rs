@@ -105,7 +105,7 @@ impl Response {
     }
 
     /// Returns the body of the request that was sent. A retry repeats the first request, even if the handler has read other
-    /// values in the meantime.
+    /// values in the meantime. It is empty for a `ClientCall` that is not idempotent, which stores no input.
     #[must_use]
     pub fn request_body(&self) -> &[u8] {
         &self.request_body

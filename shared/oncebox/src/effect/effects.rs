@@ -46,6 +46,9 @@ pub enum OnConditionFailed {
     /// must not contain payload.
     Permanent(String),
     /// Acknowledges the event without any write, because something newer has already been applied.
+    ///
+    /// That drops all its effects permanently, without an alarm. If the event can be early, such as a purchase that overtakes its stock,
+    /// read the item, and return a transient error instead.
     Stale,
 }
 

@@ -81,11 +81,12 @@ impl HttpCall {
     /// `then` runs only for 2xx and the statuses of [`accept_status`](Self::accept_status). After another status, such as
     /// 400, nothing is written.
     ///
+    /// No read guards a call, so two events that read one balance both pay it out. If stored data decides whether to call, or for how
+    /// much, let one handler change the item and emit an event. Build the request from that event alone. That is rule 3 of the manual's
+    /// "Write a consumer".
+    ///
     /// What the handler has read does not guard the writes of `then`. Read the item again with the `Reads` that `then` gets, or
     /// use [`add`](crate::dynamodb::Write::add). Otherwise, the update of another writer can be lost.
-    ///
-    /// If `then` needs the values that were sent, take them from [`Response::request_body`], because a retry repeats the first
-    /// request.
     ///
     /// `then` can run more than once, so it must only return effects. An error retries or quarantines the event, but
     /// the provider does not carry out the call again. If a refusal should lead to a new call, report it in
@@ -101,6 +102,10 @@ impl HttpCall {
 
     /// Passes responses with these statuses, such as 402 for a declined card, to [`then`](Self::then), which always
     /// receives 2xx.
+    ///
+    /// An accepted status can also answer the retry of a call that was carried out. So for an idempotent call, accept only a refusal
+    /// that the provider stores with the key. If the status has several meanings, as 409 often has, tell them apart by the body in
+    /// [`check_response`](Self::check_response). With [`OnUnknown::SendAgain`], a refusal does not show that the first request has failed.
     pub fn accept_status(mut self, statuses: impl IntoIterator<Item = u16>) -> Self {
         self.plan.accepted.extend(statuses);
         self
@@ -168,7 +173,8 @@ impl HttpCall {
         self
     }
 
-    /// Sets the header in which the consumer sends the key that it has generated (default: `Idempotency-Key`).
+    /// Sets the header in which the consumer sends the key that it has generated (default: `Idempotency-Key`). A provider that
+    /// expects another header, as PayPal expects `PayPal-Request-Id`, otherwise carries out every retry.
     pub fn key_header(mut self, name: impl Into<String>) -> Self {
         match &mut self.plan.idempotency {
             Idempotency::Key { header, .. } => *header = name.into(),

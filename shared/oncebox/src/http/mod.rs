@@ -1,7 +1,7 @@
 //! HTTP calls as effects.
 //!
 //! A handler returns an [`HttpCall`], and the consumer sends it to a [`Provider`]. This consumer captures a payment once for
-//! each order. A declined card is a result, not an error:
+//! each event. A declined card is a result, not an error:
 //!
 //! ```no_run
 //! use std::time::Duration;

@@ -1,0 +1,140 @@
+use std::time::Duration;
+
+use oncebox::prelude::*;
+use oncebox_testing::{Run, SqsMessage, System};
+use serde::{Deserialize, Serialize};
+
+use super::bank::{Bank, Turn, given};
+
+#[derive(Serialize, Deserialize)]
+struct ChargeDue {
+    order_id: String,
+    cents: i64,
+}
+oncebox::event!(ChargeDue = "ChargeDue", aggregate "Order", id order_id);
+
+#[derive(Serialize, Deserialize)]
+struct OrderCancelled {
+    order_id: String,
+}
+oncebox::event!(OrderCancelled = "OrderCancelled", aggregate "Order", id order_id);
+
+#[derive(Serialize, Deserialize)]
+struct RefundDue {
+    order_id: String,
+}
+oncebox::event!(RefundDue = "RefundDue", aggregate "Order", id order_id);
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Order {
+    is_cancelled: bool,
+    is_charged: bool,
+}
+
+async fn cancel(event: Message<OrderCancelled>, reads: Reads, orders: Table) -> Result<Effects, HandlerError> {
+    let order_id = event.order_id.clone();
+    let order: Order = reads.get_item(&orders, &order_id).await?.unwrap_or_default();
+    if order.is_cancelled {
+        return Ok(Effects::new());
+    }
+    let effects = Effects::new().apply(orders.item(&order_id).set("is_cancelled", true));
+    Ok(if order.is_charged { effects.emit(RefundDue { order_id }) } else { effects })
+}
+
+async fn charge(due: Message<ChargeDue>, orders: Table) -> Result<HttpCall, HandlerError> {
+    let request = Request::post("/charges").json(&*due)?;
+    let call = HttpCall::idempotent(request, Duration::from_secs(24 * 3600)).accept_status([402]);
+    Ok(call.then(move |response, reads| {
+        let (order_id, orders) = (due.order_id.clone(), orders.clone());
+        async move {
+            if response.status() == 402 {
+                return Ok(Effects::new().apply(orders.item(&order_id).set("is_declined", true)));
+            }
+            let order: Order = reads.get_item(&orders, &order_id).await?.unwrap_or_default();
+            let effects = Effects::new().apply(orders.item(&order_id).set("is_charged", true));
+            Ok(if order.is_cancelled { effects.emit(RefundDue { order_id }) } else { effects })
+        }
+    }))
+}
+
+async fn refund(due: Message<RefundDue>) -> Result<HttpCall, HandlerError> {
+    Ok(HttpCall::idempotent(Request::post("/refunds").json(&*due)?, Duration::from_secs(24 * 3600)))
+}
+
+fn payments(env: &Env) -> impl Function {
+    let orders = env.table("ORDERS_TABLE", ["order_id"]);
+    env.consumer("payments", orders)
+        .http(env.provider("BANK"))
+        .on(cancel)
+        .on(charge)
+        .on(refund)
+}
+
+/// Both with the usual orders of delivery, and with a crash at every request.
+fn systems() -> [System; 2] {
+    let system = || {
+        let system = given().table("orders", ["order_id"]).system();
+        system.function(payments, ["OrderCancelled", "ChargeDue", "RefundDue"])
+    };
+    [system(), system().seeds(oncebox_tests::case(vec![2], vec![0, 1, 2, 100])).crash_at_every_request()]
+}
+
+fn cancel_order(run: &mut Run, id: usize) {
+    run.publish(SqsMessage::new(&OrderCancelled { order_id: "o-1".into() }).id(&id.to_string()));
+}
+
+/// Cancels while the charge is retried, or else together with the charge's event. A copy of the first cancellation comes last.
+fn check(cancellations: usize, is_retried: bool, is_declined: bool) {
+    for system in systems() {
+        system.run(|run| {
+            // Every message arrives twice.
+            let turns = std::iter::repeat_n(Turn::LosesAnswer, if is_retried { 2 } else { 0 });
+            let bank = Bank::with(turns, is_declined.then_some((402, ""))).serve(run, "idempotency-key");
+            run.publish(&ChargeDue { order_id: "o-1".into(), cents: 5 });
+            if is_retried {
+                run.wait(Duration::ZERO);
+            }
+            (0..cancellations).for_each(|id| cancel_order(run, id));
+            run.settle();
+            cancel_order(run, 0);
+            run.settle();
+
+            let expected = if is_declined { vec![] } else { vec!["/charges", "/refunds"] };
+            assert_eq!(bank.paths(), expected);
+            assert_eq!(run.events::<RefundDue>().len(), usize::from(!is_declined));
+            assert_eq!(run.item("orders", "o-1")["is_charged"] == true, !is_declined);
+        });
+    }
+}
+
+#[test]
+fn a_cancellation_during_the_retry_of_its_charge_refunds_once_and_after_the_charge() {
+    check(1, true, false);
+}
+
+#[test]
+fn two_cancellations_refund_once() {
+    check(2, true, false);
+    check(2, false, false);
+}
+
+#[test]
+fn a_declined_charge_is_not_refunded() {
+    check(2, true, true);
+}
+
+#[test]
+fn a_second_cancellation_after_the_refund_does_nothing() {
+    let [system, _] = systems();
+    system.seeds([0]).run(|run| {
+        let bank = Bank::default().serve(run, "idempotency-key");
+        run.publish(&ChargeDue { order_id: "o-1".into(), cents: 5 });
+        for id in 0..2 {
+            run.settle();
+            cancel_order(run, id);
+        }
+        run.settle();
+        assert_eq!(bank.paths(), ["/charges", "/refunds"]);
+    });
+}

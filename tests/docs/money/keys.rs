@@ -1,0 +1,71 @@
+//! The key must be where the provider looks for it.
+
+use oncebox::call::{CallError, ClientCall};
+use oncebox_testing::{Run, SqsMessage};
+use serde_json::json;
+
+use super::bank::{Bank, Turn, given};
+use crate::orders::OrderPlaced;
+
+include!("../first_call_sample.rs");
+
+/// Sends two orders, of which the first request loses its answer, and then a late copy.
+fn place_two(run: &mut Run) {
+    let order = |id: &str| {
+        SqsMessage::new(&OrderPlaced { order_id: id.into(), account_id: "a-1".into(), amount_cents: 5 }).id(id)
+    };
+    for ids in [&["o-1", "o-2"][..], &["o-1"]] {
+        ids.iter().for_each(|id| run.publish(order(id)));
+        run.settle();
+    }
+}
+
+#[test]
+fn a_provider_with_its_own_header_captures_once_only_if_the_call_names_that_header() {
+    let page = include_str!("../../../docs/how-to/http-calls.md");
+    assert!(page.contains(r#"`.key_header("PayPal-Request-Id")`"#));
+    for (names_header, captures) in [(false, 3), (true, 2)] {
+        let handler = move |order: Message<OrderPlaced>, orders: Table| async move {
+            let call = capture(order, orders).await?;
+            Ok::<_, HandlerError>(if names_header { call.key_header("PayPal-Request-Id") } else { call })
+        };
+        let wire = move |env: &'static Env| {
+            env.consumer("payment", env.table("ORDERS_TABLE", ["order_id"]))
+                .http(env.provider("BANK"))
+                .on(handler)
+        };
+        let system = given().table("orders", ["order_id"]).system().function(wire, ["OrderPlaced"]);
+        system.seeds([0, 1, 2]).run(|run| {
+            let bank = Bank::with([Turn::LosesAnswer], None).serve(run, "paypal-request-id");
+            place_two(run);
+            assert_eq!((bank.paths().len(), run.items("orders").len()), (captures, 2));
+        });
+    }
+}
+
+#[test]
+fn a_key_in_the_body_is_the_same_in_every_attempt_and_differs_between_consumers() {
+    let bank = Bank::default();
+    let charge = async |order: Message<OrderPlaced>, bank: Bank| {
+        let lifetime = Duration::from_secs(24 * 3600);
+        Ok::<_, HandlerError>(ClientCall::idempotent(
+            "bank",
+            lifetime,
+            order.amount_cents,
+            async move |cents, key| {
+                let answer = bank.post("/charges", Some(&key), json!({"idempotency_key": key, "cents": cents}));
+                answer.map(drop).ok_or_else(|| CallError::unknown("no answer"))
+            },
+        ))
+    };
+    let system = ["fees", "goods"].into_iter().fold(given().system(), |system, name| {
+        let bank = bank.clone();
+        system.function(move |env| env.consumer(name, bank.clone()).on(charge), ["OrderPlaced"])
+    });
+    system.seeds([0, 1, 2]).run(|run| {
+        *bank.0.lock().unwrap() = Default::default();
+        bank.0.lock().unwrap().turns.push_back(Turn::LosesAnswer);
+        place_two(run);
+        assert_eq!(bank.cents(), 2 * 2 * 5);
+    });
+}

@@ -1,0 +1,144 @@
+use std::time::Duration;
+
+use oncebox::prelude::*;
+use oncebox_testing::{Run, SqsMessage, System};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::bank::{Bank, Turn, given};
+
+#[derive(Serialize, Deserialize)]
+struct PayoutRequested {
+    account_id: String,
+}
+oncebox::event!(PayoutRequested = "PayoutRequested", aggregate "Account", id account_id);
+
+#[derive(Serialize, Deserialize)]
+struct PayoutDue {
+    account_id: String,
+    cents: i64,
+}
+oncebox::event!(PayoutDue = "PayoutDue", aggregate "Account", id account_id);
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Account {
+    cents: i64,
+}
+
+async fn decide(event: Message<PayoutRequested>, reads: Reads, table: Table) -> Result<Effects, HandlerError> {
+    let account_id = event.account_id.clone();
+    let Account { cents } = reads.get_item(&table, &account_id).await?.unwrap_or_default();
+    if cents <= 0 {
+        return Ok(Effects::new());
+    }
+    let debit = table.item(&account_id).subtract("cents", cents);
+    Ok(Effects::new().apply(debit).emit(PayoutDue { account_id, cents }))
+}
+
+async fn pay(due: Message<PayoutDue>, table: Table) -> Result<HttpCall, HandlerError> {
+    let request = Request::post("/payouts").json(&*due)?;
+    let call = HttpCall::idempotent(request, Duration::from_secs(24 * 3600)).accept_status([402]);
+    Ok(call.then(move |response, _reads| {
+        let give_back = Effects::new().apply(table.item(&due.account_id).add("cents", due.cents));
+        async move { Ok(if response.status() == 402 { give_back } else { Effects::new() }) }
+    }))
+}
+
+pub fn payouts(env: &Env) -> impl Function {
+    let accounts = env.table("ACCOUNTS_TABLE", ["account_id"]);
+    env.consumer("payouts", accounts).http(env.provider("BANK")).on(decide).on(pay)
+}
+
+const DECLINED: Option<(u16, &str)> = Some((402, ""));
+const KEY: &str = "idempotency-key";
+
+/// Both with the usual orders of delivery, and with a crash at every request.
+fn systems() -> [System; 2] {
+    let system = || {
+        let given = given().table("accounts", ["account_id"]);
+        let given = given.put("accounts", json!({"account_id": "a-1", "cents": 100}));
+        given.system().function(payouts, ["PayoutRequested", "PayoutDue"])
+    };
+    [system(), system().seeds(oncebox_tests::case(vec![2], vec![0, 1, 2, 100])).crash_at_every_request()]
+}
+
+fn request(id: &str) -> SqsMessage {
+    SqsMessage::new(&PayoutRequested { account_id: "a-1".into() }).id(id)
+}
+
+/// Returns the cents that the provider has paid, and those of the account.
+fn sums(run: &Run, bank: &Bank) -> (i64, i64) {
+    (bank.cents(), run.item("accounts", "a-1")["cents"].as_i64().unwrap())
+}
+
+#[test]
+fn two_requests_that_cross_pay_the_balance_once() {
+    for system in systems() {
+        system.run(|run| {
+            let bank = Bank::default().serve(run, KEY);
+            run.publish(request("first"));
+            run.publish(request("second"));
+            run.settle();
+            assert_eq!(sums(run, &bank), (100, 0));
+        });
+    }
+}
+
+#[test]
+fn a_deposit_before_the_retry_of_a_lost_answer_stays_even_if_a_late_copy_arrives() {
+    for system in systems() {
+        system.run(|run| {
+            // Every message arrives twice.
+            let bank = Bank::with([Turn::LosesAnswer, Turn::LosesAnswer], None).serve(run, KEY);
+            run.publish(request("first"));
+            while bank.cents() == 0 {
+                run.wait(Duration::from_secs(1));
+            }
+            let deposit = Table::new("accounts", ["account_id"]).item("a-1").add("cents", 5);
+            let key = oncebox::inbox::IdempotentRequest::new("deposits", "ann", &"k".parse().unwrap(), "");
+            let transaction = || Transaction::new().apply(deposit.clone()).idempotent(key.clone());
+            run.call(async |kit| drop(kit.outbox().commit(transaction()).await));
+            run.settle();
+
+            run.publish(request("first"));
+            run.settle();
+            assert_eq!(sums(run, &bank), (100, 5));
+        });
+    }
+}
+
+#[test]
+fn a_declined_payout_returns_once_even_if_its_answer_is_lost() {
+    for system in systems() {
+        system.run(|run| {
+            let bank = Bank::with([Turn::LosesAnswer], DECLINED).serve(run, KEY);
+            run.publish(request("first"));
+            run.publish(request("second"));
+            run.settle();
+            assert_eq!(sums(run, &bank), (0, 100));
+        });
+    }
+}
+
+#[test]
+fn the_refusal_of_a_retry_gives_no_paid_money_back() {
+    for status in [400, 403, 409, 422, 429] {
+        let [system, _] = systems();
+        system.seeds([0, 1]).run(|run| {
+            let refusals = std::iter::repeat_n(Turn::Refuses(status, ""), 3);
+            let bank = Bank::with([Turn::LosesAnswer].into_iter().chain(refusals), None).serve(run, KEY);
+            run.publish(request("first"));
+            run.settle();
+            assert_eq!(sums(run, &bank), (100, 0), "{status}");
+
+            // A redrive sends the same key.
+            bank.0.lock().unwrap().turns.clear();
+            for message in run.quarantined() {
+                run.send("payouts", SqsMessage::body(message.body));
+            }
+            run.settle();
+            assert_eq!(sums(run, &bank), (100, 0), "{status}");
+        });
+    }
+}

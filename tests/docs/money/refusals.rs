@@ -1,0 +1,58 @@
+//! An accepted status can also answer the retry of a call that was carried out.
+
+use std::time::Duration;
+
+use oncebox::call::CallError;
+use oncebox::prelude::*;
+use serde::Deserialize;
+
+use super::bank::{Bank, Turn, given};
+use crate::orders::OrderPlaced;
+
+#[derive(Deserialize)]
+struct Refusal {
+    code: String,
+}
+
+fn booking(request: Request) -> HttpCall {
+    let call = HttpCall::idempotent(request, Duration::from_secs(24 * 3600)).accept_status([409]);
+    call.check_response(|response| {
+        if response.status() == 409 && response.json::<Refusal>()?.code != "sold_out" {
+            return Err(CallError::unknown("status 409 without a final result"));
+        }
+        Ok(())
+    })
+}
+
+async fn book(order: Message<OrderPlaced>, orders: Table) -> Result<HttpCall, HandlerError> {
+    Ok(booking(Request::post("/bookings").json(&*order)?).then(move |response, _| {
+        let status = if response.status() == 409 { "sold out" } else { "booked" };
+        std::future::ready(Ok(Effects::new().apply(orders.item(&order.order_id).set("status", status))))
+    }))
+}
+
+#[test]
+fn only_the_refusal_that_the_provider_has_stored_counts_as_sold_out() {
+    let wire = |env: &'static Env| {
+        env.consumer("bookings", env.table("ORDERS_TABLE", ["order_id"]))
+            .http(env.provider("BANK"))
+            .on(book)
+    };
+    let system = given()
+        .table("orders", ["order_id"])
+        .system()
+        .function(wire, ["OrderPlaced"])
+        .seeds([0, 1, 2]);
+    for (refusal, status, bookings) in
+        [(None, "booked", 1), (Some((409, r#"{"code": "sold_out"}"#)), "sold out", 0)]
+    {
+        system.run(|run| {
+            let in_use = [r#"{"code": "key_in_use"}"#, "<html>", ""].map(|body| Turn::Refuses(409, body));
+            let bank = Bank::with([Turn::LosesAnswer].into_iter().chain(in_use), refusal);
+            let bank = bank.serve(run, "idempotency-key");
+            run.publish(&OrderPlaced { order_id: "o-1".into(), account_id: "a-1".into(), amount_cents: 5 });
+            run.settle();
+            assert_eq!((&run.item("orders", "o-1")["status"], bank.paths().len()), (&status.into(), bookings));
+        });
+    }
+}
