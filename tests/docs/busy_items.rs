@@ -47,3 +47,26 @@ fn an_article_without_its_number_is_an_error() {
         .then_transient("it has no `available`")
         .then_nothing_written();
 }
+
+#[test]
+fn without_the_floor_each_buyer_gets_another_ticket_number() {
+    let sell = async |order: Message<OrderPlaced>, reads: Reads, stock: Table| {
+        let Some(Article { available: number @ 1.. }) = reads.get_item(&stock, "ticket").await? else {
+            return Ok(Effects::new().emit(SoldOut { order_id: order.order_id.clone() }));
+        };
+        let effects = Effects::new().apply(stock.item("ticket").subtract("available", 1));
+        Ok::<_, HandlerError>(effects.apply(stock.item(&order.order_id).set("number", number)))
+    };
+    let sales = move |env: &'static Env| env.consumer("sales", env.table("STOCK_TABLE", ["sku"])).on(sell);
+    let stock = serde_json::json!({ "sku": "ticket", "available": 3 });
+    let given = oncebox_testing::Given::new().strict().table("stock", ["sku"]).put("stock", stock);
+    given.system().function(sales, ["OrderPlaced"]).run(|shop| {
+        for id in ["o-1", "o-2", "o-3", "o-4"] {
+            shop.publish(&OrderPlaced { order_id: id.into(), account_id: "a-1".into(), amount_cents: 1 });
+        }
+        shop.settle();
+        let mut numbers = Vec::from_iter(shop.items("stock").iter().filter_map(|item| item["number"].as_u64()));
+        numbers.sort_unstable();
+        assert_eq!(numbers, [1, 2, 3]);
+    });
+}

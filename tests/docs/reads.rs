@@ -176,3 +176,24 @@ fn a_page_keeps_38_digits_with_and_without_a_filter() {
         }
     });
 }
+
+#[tokio::test]
+async fn a_range_that_ends_before_the_next_day_has_the_whole_last_day() {
+    let page = include_str!("../../docs/how-to/reads.md");
+    assert!(page.contains(r#"`.range("paid#2027-01-01".."paid#2027-02-01")`"#));
+    let memory = oncebox_testing::MemoryStore::new().table("app", ["pk", "sk"]);
+    for key in ["open#2027-01-20#o-1", "paid#2027-01-01#o-2", "paid#2027-01-31#o-3", "paid#2027-02-01#o-4"] {
+        memory.put_value("app", json!({"pk": "ann", "sk": key}));
+    }
+    let (reads, list) =
+        (Reads::new(oncebox_testing::database(memory)), Table::new("app", ["pk", "sk"]).list("ann"));
+    let january = reads
+        .all::<Value>(list.clone().range("paid#2027-01-01".."paid#2027-02-01"))
+        .await
+        .unwrap();
+    assert_eq!(
+        Vec::from_iter(january.iter().map(|row| &row["sk"])),
+        ["paid#2027-01-01#o-2", "paid#2027-01-31#o-3"]
+    );
+    assert_eq!(reads.page::<Value>(list.limit(0)).await.unwrap().items.len(), 1);
+}

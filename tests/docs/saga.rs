@@ -1,7 +1,8 @@
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use oncebox::prelude::*;
-use oncebox_testing::{Given, System};
+use oncebox_testing::{Given, Run, System};
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]
@@ -35,6 +36,12 @@ struct OrderFailed {
 }
 oncebox::event!(OrderFailed = "OrderFailed", aggregate "Order", id order_id);
 
+#[derive(Serialize, Deserialize)]
+struct RefundDue {
+    order_id: String,
+}
+oncebox::event!(RefundDue = "RefundDue", aggregate "Order", id order_id);
+
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Saga {
@@ -45,6 +52,13 @@ struct Saga {
 
 async fn paid(event: Message<OrderPaid>, reads: Reads, sagas: Table) -> Result<Effects, HandlerError> {
     let saga: Saga = reads.get_item(&sagas, &event.order_id).await?.unwrap_or_default();
+    if saga.is_paid {
+        return Err(HandlerError::permanent("the order is paid already, so refund this payment"));
+    }
+    if saga.has_ended {
+        let refund = RefundDue { order_id: event.order_id.clone() };
+        return Ok(Effects::new().apply(sagas.item(&event.order_id).set("is_paid", true)).emit(refund));
+    }
     advance(event.order_id.clone(), &Saga { is_paid: true, ..saga }, &sagas)
 }
 
@@ -131,6 +145,44 @@ fn an_order_whose_second_event_races_its_timer_has_one_result() {
         shop.wait(Duration::from_secs(2 * 3600));
         let expected = if shop.quarantined().is_empty() { (1, 0) } else { (0, 1) };
         assert_eq!((shop.events::<OrderReady>().len(), shop.events::<OrderFailed>().len()), expected);
+    });
+}
+
+fn refunds(shop: &Run) -> usize {
+    shop.events::<RefundDue>().len()
+        + shop.events::<OrderFailed>().iter().filter(|order| order.needs_refund).count()
+}
+
+/// Each event is a payment or a packing, and the saga ends before the next one.
+#[test]
+fn one_payment_of_a_failed_order_is_refunded_once_whichever_step_is_late() {
+    for (steps, quarantined) in
+        [("paid packed", 1), ("packed paid", 0), ("packed paid packed", 1), ("packed paid paid", 1)]
+    {
+        system().seeds([0, 2]).run(|shop| {
+            for step in steps.split(' ') {
+                match step {
+                    "paid" => shop.publish(&OrderPaid { order_id: "o-1".into() }),
+                    _ => shop.publish(&OrderPacked { order_id: "o-1".into() }),
+                }
+                shop.wait(Duration::from_secs(2 * 3600));
+            }
+            let events = BTreeSet::from_iter(shop.quarantined().into_iter().map(|message| message.event_key));
+            assert_eq!((refunds(shop), events.len()), (1, quarantined), "{steps}");
+        });
+    }
+}
+
+#[test]
+fn two_payments_that_race_the_timer_each_pay_the_order_or_are_refunded_or_quarantined() {
+    system().run(|shop| {
+        shop.publish(&OrderPacked { order_id: "o-1".into() });
+        shop.settle();
+        (0..2).for_each(|_| shop.publish(&OrderPaid { order_id: "o-1".into() }));
+        shop.publish(&WaitEnded { order_id: "o-1".into() });
+        shop.wait(Duration::from_secs(2 * 3600));
+        let events = BTreeSet::from_iter(shop.quarantined().into_iter().map(|message| message.event_key));
+        assert_eq!((shop.events::<OrderReady>().len() + refunds(shop), events.len()), (1, 1));
     });
 }
 

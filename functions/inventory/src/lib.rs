@@ -46,6 +46,7 @@ async fn reserve(
     stock: Table,
     payment_timeout: Option<Duration>,
 ) -> Result<Effects, HandlerError> {
+    // Only this chain of handlers numbers an order's events. A route that changed the order would use the same numbers.
     let (line, sequence) = (event.line.clone(), event.next_sequence());
     let rejection = match reads.get_item(&stock, &line.sku).await? {
         None => Some(Rejection::UnknownSku),

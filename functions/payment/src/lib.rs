@@ -1,6 +1,6 @@
 //! Captures the payment of a reserved order at a payment provider.
 //!
-//! The provider honours an idempotency key, so each order is captured exactly once, whatever crashes in between. A
+//! The provider honours an idempotency key, so each event is captured exactly once, whatever crashes in between. A
 //! declined card is a result, not an error. The commit of the result cancels the order's timeout.
 
 mod deprecated;
@@ -74,6 +74,7 @@ async fn emit_result(
     response: Response,
     settings: Settings,
 ) -> Result<Effects, HandlerError> {
+    // Only this chain of handlers numbers an order's events. A route that changed the order would use the same numbers.
     let (line, sequence) = (event.line.clone(), event.next_sequence());
     let mut effects = Effects::new();
     if settings.has_timers {

@@ -92,6 +92,22 @@ fn each_row_gives_one_event_after_a_crash_and_after_a_repeat() {
 }
 
 #[test]
+fn the_pieces_of_an_interrupted_import_repeat_no_row() {
+    system([]).run(|shop| {
+        // The run of the whole file has ended after three parts, and one of their products is deleted since.
+        shop.invoke(import_products, file("i-1", 0..75)).unwrap();
+        shop.kit().memory().put_value("products", json!({"sku": "p-60", "version": 2}));
+        for (first_part, rows) in [(2, 50..110), (0, 0..50)] {
+            let mut piece = file("i-1", rows);
+            piece["first_part"] = first_part.into();
+            shop.invoke(import_products, piece).unwrap();
+        }
+        assert_eq!(rows_and_events(shop), (110, 110));
+        assert_eq!(shop.item("products", "p-60"), json!({"sku": "p-60", "version": 2}));
+    });
+}
+
+#[test]
 fn a_row_continues_the_versions_of_its_tombstone_even_if_that_has_just_changed() {
     given()
         .put("products", json!({"sku": "p-0", "version": 5}))

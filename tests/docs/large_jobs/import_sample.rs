@@ -4,12 +4,15 @@ use serde_json::{Map, Value};
 #[derive(Deserialize)]
 struct Import {
     import_id: String,
+    /// For a piece of a large file, the number of parts in the earlier pieces.
+    #[serde(default)]
+    first_part: usize,
     /// The rows stay JSON. A `HashMap` changes its order, so a second run would look like another request.
     rows: Vec<Value>,
 }
 
 async fn import(file: Import, outbox: Outbox, products: Table) -> Result<(), Error> {
-    for (number, rows) in file.rows.chunks(25).enumerate() {
+    for (number, rows) in (file.first_part..).zip(file.rows.chunks(25)) {
         let key = format!("part-{number}").parse()?;
         let part = IdempotentRequest::new("import", &file.import_id, &key, &serde_json::to_string(rows)?);
         let decide = async |reads| Ok((create(rows, reads, &products).await?.idempotent(part), ()));

@@ -62,3 +62,37 @@ fn a_charge_that_the_recipe_with_one_decoder_has_credited_is_a_duplicate() {
         .when(webhook("evt-2", "charge.succeeded", charge()))
         .then_duplicate();
 }
+
+#[test]
+fn with_both_types_a_charge_is_credited_once_whenever_it_is_captured() {
+    #[derive(serde::Deserialize)]
+    struct Charge {
+        customer: String,
+        amount_captured: u64,
+    }
+    let credit = async |charge: Message<Charge>, accounts: Table| {
+        anyhow::Ok(
+            Effects::new().apply(accounts.item(&charge.customer).add("balance_cents", charge.amount_captured)),
+        )
+    };
+    let wire = move |env: &'static Env| {
+        let decoder = decode::json("/provider").event_type("/type").time("/created").data("/data/object");
+        env.consumer("payments", env.table("ACCOUNTS_TABLE", ["account_id"]))
+            .decode(decoder.id(decode::join(["/type", "/data/object/id"])).subject("/data/object/id"))
+            .on_type("charge.succeeded", credit)
+            .on_type("charge.captured", credit)
+    };
+    given().system().function(wire, Subscription::none()).run(|shop| {
+        for (event, kind, id, captured) in [
+            ("evt-1", "charge.succeeded", "at once", 250),
+            ("evt-2", "charge.succeeded", "later", 0),
+            ("evt-3", "charge.captured", "later", 200),
+            ("evt-4", "charge.succeeded", "never", 0),
+        ] {
+            let charge = json!({"id": id, "customer": "a-1", "amount": 250, "amount_captured": captured});
+            shop.send("payments", webhook(event, kind, charge));
+        }
+        shop.settle();
+        assert_eq!(shop.item("accounts", "a-1")["balance_cents"], 450);
+    });
+}

@@ -65,6 +65,9 @@ impl<E> Message<E> {
     }
 
     /// Returns the sequence for an event that this one causes on the same entity.
+    ///
+    /// Use it only if nothing else numbers the entity's next event. A route that emits the row's version plus one would use the same
+    /// number, and one of the two events would be stale.
     #[must_use]
     pub fn next_sequence(&self) -> Option<u64> {
         self.sequence().and_then(|sequence| sequence.checked_add(1))

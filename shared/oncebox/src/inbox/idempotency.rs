@@ -162,7 +162,7 @@ impl IdempotentRequest {
         Self { response, ..self }
     }
 
-    /// Sets how long the key is remembered (default: 30 days).
+    /// Sets how long the key is remembered at least (default: 30 days). It counts until TTL deletes its row, which can be days later.
     pub fn remember_for(mut self, window: Duration) -> Self {
         self.window = window;
         self

@@ -137,7 +137,7 @@ impl Commit {
     }
 
     /// Sets what a repeated request must have in common with the first one, instead of its method, path, query and body.
-    /// A request that is refused before this call is then not recognised.
+    /// A request that is refused before this call is then not recognised. Requests with different keys still both commit.
     ///
     /// Without this call, headers are ignored, and the other parts are compared like this:
     ///
@@ -158,7 +158,7 @@ impl Commit {
         self
     }
 
-    /// Sets how long the key is remembered (default: 30 days).
+    /// Sets how long the key is remembered at least (default: 30 days). It counts until TTL deletes its row, which can be days later.
     pub fn remember_for(self, window: Duration) -> Self {
         Self { window: Some(window), ..self }
     }

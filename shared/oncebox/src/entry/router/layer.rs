@@ -120,7 +120,7 @@ pub(super) enum RequestProgress {
     /// No `Commit` was extracted: the route commits nothing, or the request was refused earlier.
     Routed,
     Extracted,
-    /// `Commit::run` has a transaction without a key. If the route cancels it now, nobody can find out whether it was committed.
+    /// `Commit::run` has a transaction without a key. If the route cancels it now, its outcome stays unknown.
     SendingWithoutKey,
     /// `Commit::run` has returned an error, and has looked for the first response itself.
     Refused,
