@@ -294,6 +294,7 @@ check-routes: $(if $(NO_BUILD),,build) ## send a new project's events to a topic
 .PHONY: check-repairs check-services
 check-repairs: $(if $(NO_BUILD),,$(BUILT)) ## run every replay that the CLI prints, and count the effects: ONCEBOX_CLI=/OTHER/BUILD, NO_BUILD=1
 	$(VENV) emulator
+	$(if $(NO_BUILD),,cargo test $(TESTS) --test consumer -- --ignored restores::runbook::)
 	$(SYSTEM_TESTS) -m unittest system.repairs.saved_body_test
 	export NO_BUILD=1 && $(SYSTEM_TESTS) -m unittest system.repairs.dropped_events_test system.repairs.read_policy_test
 	export NO_BUILD=1 && $(SYSTEM_TESTS) -m system.repairs.repairs_test

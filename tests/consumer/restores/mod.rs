@@ -11,6 +11,7 @@ mod other_aggregates;
 mod overtaken;
 mod races;
 mod resent;
+mod runbook;
 mod same_result;
 mod shop;
 mod skips;
