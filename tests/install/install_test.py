@@ -184,6 +184,17 @@ class FromPackages(Products, Step):
     project, source = staticmethod(from_packages), "vendor"
 
 
+def with_only_a_profile(commands):
+    """Gives the commands keys only through a stub of the AWS CLI, and fails if the keys stay in their shell."""
+    keys = "AWS_ACCESS_KEY_ID=test AWS_SECRET_ACCESS_KEY=test AWS_SESSION_TOKEN=test"
+    return "\n".join([
+        "unset AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_SESSION_TOKEN",
+        f'aws() {{ test "$*" = "configure export-credentials --format env" && echo export {keys}; }}',
+        commands,
+        'test -z "${AWS_ACCESS_KEY_ID-}"',
+    ])
+
+
 class WaysIn(Step):
     def sam_deploy(self, *stages):
         project, aws = self.with_emulator(from_git())
@@ -206,7 +217,7 @@ class WaysIn(Step):
         project, aws, [names] = self.sam_deploy("shop-dev")
         url = aws["lambda"].get_function_url_config(FunctionName=names.functions["place-order"])["FunctionUrl"]
         api = f"{project.environment['AWS_ENDPOINT_URL']}/_aws/lambda-url/{url.partition('//')[2].partition('.')[0]}/"
-        self.assertIn('"amount_cents":450', project.export(api=api, AWS_SESSION_TOKEN="test").run(documented(DEPLOY, "--aws-sigv4")))
+        self.assertIn('"amount_cents":450', project.export(api=api).run(with_only_a_profile(documented(DEPLOY, "--aws-sigv4"))))
         self.assertEqual(eventually(lambda: balance(aws, names)), -450)
 
     def metric_namespaces(self, aws, function):
@@ -221,7 +232,7 @@ class WaysIn(Step):
         self.assertEqual(invoke(aws, function, batch(1000))["batchItemFailures"], [])
         self.edit(project.folder / "src/lib.rs", "    let debit", "    assert!(order.amount_cents < 1000);\n    let debit")
 
-        project.export(function=function).run(for_this_machine(documented(DEPLOY, "cargo lambda deploy", "$function")))
+        project.export(function=function).run(with_only_a_profile(for_this_machine(documented(DEPLOY, "cargo lambda deploy", "$function"))))
 
         self.assertEqual(invoke(aws, function, batch(1, 2000, 30))["batchItemFailures"], [{"itemIdentifier": "e-2000"}])
         self.assertEqual(balance(aws, names), -1031)

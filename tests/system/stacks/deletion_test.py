@@ -23,6 +23,7 @@ BLOCKS = [textwrap.dedent(each) for each in re.findall(r"(?s)```sh\n(.*?) *```",
 [IMPORTS], [LIST], [DELETE_STACK], [DELETE_LISTED] = (
     [each for each in BLOCKS if command in each] for command in ("list-imports", "list-stack-resources", "sam delete", "delete-table")
 )
+[DELETE_FAILED] = (each for each in BLOCKS if "delete-stack" in each)
 # Some builds of the AWS CLI ignore the variable.
 AWS = 'aws() { command aws --endpoint-url "$AWS_ENDPOINT_URL" "$@"; }\n'
 # The type of CDK's tables.
@@ -121,6 +122,18 @@ class Deletion(unittest.TestCase):
         printed = self.paste(DELETE_LISTED, "shop-dev").stdout
 
         self.assertEqual(self.existing(), other | {("table", inbox)}, printed)
+
+    def test_a_stage_whose_first_deployment_has_failed_deploys_after_its_deletion(self):
+        template = self.project / "template.yaml"
+        right = template.read_text()
+        template.write_text(replaced(right, ("\nResources:\n", GLOBAL_TABLE.replace("AttributeName: id, KeyType", "AttributeName: other, KeyType"))))
+        self.assertNotEqual(self.paste(DEPLOY, "shop-dev").returncode, 0)
+        self.assertEqual(self.aws["cloudformation"].describe_stacks(StackName="shop-dev")["Stacks"][0]["StackStatus"], "ROLLBACK_COMPLETE")
+
+        template.write_text(right)
+        self.succeed(DELETE_FAILED, "shop-dev")
+
+        self.assertTrue(of_kind(self.deploy("shop-dev"), "table"))
 
     def test_an_importer_is_found_before_a_refused_deletion_takes_the_files(self):
         files = of_kind(self.deploy("shop-dev"), "object")
