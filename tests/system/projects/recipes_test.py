@@ -74,7 +74,6 @@ class Recipes(unittest.TestCase):
             time.sleep(1)
 
     def test_the_starter_publishes_directly(self):
-        edit(PROJECT / "Cargo.toml", r'"router"\]', '"router", "relay"]')
         add_to_template(*starter_test.samples("how-to/publish-directly.md", "yaml"))
         run(f"{starter_test.CARGO_TEST} --no-run", PROJECT, **FOLDERS)
         self.deploy()

@@ -166,8 +166,10 @@ impl Run {
         self.history.add(format_args!("the test sends {}: {queued}", message.label));
     }
 
-    /// Delivers messages until all queues are empty. The clock advances to each retry and to the end of each delay. It does
-    /// not advance to a timer, for which you [`wait`](Self::wait).
+    /// Delivers messages until all queues are empty. The clock advances to each retry and to the end of each delay. A timer
+    /// that becomes due meanwhile fires, but the clock does not advance to a timer, for which you [`wait`](Self::wait).
+    ///
+    /// Some seeds deliver batches of up to four messages, and the others one message at a time.
     pub fn settle(&mut self) {
         self.deliver_until(Timestamp::MAX);
     }
