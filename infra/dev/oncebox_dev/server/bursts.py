@@ -111,7 +111,10 @@ async def _in_turn(run: Original, *arguments: Any, **options: Any) -> Any:
 
 
 def _with_current_code(acquire: Original, name: str, *arguments: Any, **options: Any) -> Any:
-    """Gives a new process the function's current code. A request brings the code from before its wait, and its process would stay in the pool."""
+    """Gives a new process the function's current code.
+
+    A request brings the code from before its wait, and its process would stay in the pool.
+    """
     worker, reason = acquire(name, *arguments, **options)
     # The worker has not started, but is in the pool already. So a later update removes it.
     if reason == "spawn" and options.get("qualifier") == "$LATEST" and (function := lambda_svc._functions.get(name)):
