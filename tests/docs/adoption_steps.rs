@@ -83,9 +83,17 @@ struct OldRecord {
     status: String,
 }
 
+fn old_key(event: &Message<Credited>) -> String {
+    key_of(event.id())
+}
+
+fn key_of(id: &str) -> String {
+    format!("credits#{}", hex::encode(Sha256::digest(id)))
+}
+
 async fn credit_unless_recorded(event: Message<Credited>, reads: Reads) -> Result<Effects, HandlerError> {
     let old_records = app();
-    match reads.get_item::<OldRecord>(&old_records, event.id()).await? {
+    match reads.get_item::<OldRecord>(&old_records, old_key(&event)).await? {
         Some(record) if record.status == "COMPLETED" => return Ok(Effects::new()),
         Some(_) => return Err(HandlerError::permanent("check whether the old code has applied this event")),
         None => {}
@@ -97,7 +105,7 @@ async fn credit_unless_recorded(event: Message<Credited>, reads: Reads) -> Resul
 fn only_a_completed_record_skips_its_event() {
     let wire =
         |env: &Env| env.consumer("credits", ()).decode(decoder()).on_type("credited", credit_unless_recorded);
-    let record = |id: &str, status: &str| json!({"id": id, "status": status});
+    let record = |id: &str, status: &str| json!({"id": key_of(id), "status": status});
     let given = given().put("app", record("done", "COMPLETED")).put("app", record("begun", "INPROGRESS"));
     let done = given.function(wire).when_batch(["done", "begun", "new"].map(message));
     let done =
@@ -105,7 +113,7 @@ fn only_a_completed_record_skips_its_event() {
             .then_has("app", "a-1", json!({"cents": 250}));
 
     // The operator finds that the old code has not applied it, deletes its record, and redrives it.
-    let key = oncebox_testing::item([("id", oncebox_testing::text("begun"))]);
+    let key = oncebox_testing::item([("id", oncebox_testing::text(key_of("begun")))]);
     let deleted = oncebox::dynamodb::Store::delete_batch(done.kit().memory(), "app", vec![key]);
     futures::FutureExt::now_or_never(deleted).unwrap().unwrap();
     done.when_batch(["done", "begun", "new"].map(message))
