@@ -92,7 +92,7 @@ fn print_losses(screen: &mut Screen, losses: &[&Loss]) {
     let advice = losses.iter().map(|loss| match loss.kind {
         _ if loss.may_be_undone => "the redo of an earlier event can undo a write that you have repeated; when no event waits, check that these entities still have your writes, and add --accept-losses again",
         Kind::Request | Kind::Write => "copy the writes of APIs from the old tables if the restored ones lack them and no bug has changed them, or do without them; then add --accept-losses",
-        Kind::Event => "add the --system of an event in no outbox, or have such events sent again, oldest first, and resume their consumer; add --accept-losses only after that, because a late copy can overwrite newer events",
+        Kind::Event => "add the --system of an event in no outbox, or have such events sent again, oldest first, and resume their consumer; add --accept-losses only after that, because a late copy can overwrite newer events; if other messages wait for that consumer, keep it paused, and follow the manual's page on restores instead",
     });
     screen.list("No redo brings these back", BTreeSet::from_iter(advice).into_iter().map(str::to_owned));
 }
