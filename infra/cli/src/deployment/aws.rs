@@ -13,6 +13,8 @@ use crate::failure::Failure;
 
 /// How long a request can take. The 5 s of the functions are too short for a search in a large log.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// A renewal of the credentials ends before the request that waits for it, which would report only a timeout.
+const RENEWAL_TIMEOUT: Duration = REQUEST_TIMEOUT.saturating_sub(Duration::from_secs(5));
 
 /// The clients, which share one configuration.
 #[derive(Debug, Clone)]
@@ -48,7 +50,7 @@ impl Aws {
                 "there is no Region; set AWS_REGION, or AWS_PROFILE to a profile with one".into(),
             ));
         };
-        let sign_in = SignIn::start(&config, region).await?;
+        let sign_in = SignIn::start(&config, region, RENEWAL_TIMEOUT).await?;
         let timeouts = config.timeout_config().map(TimeoutConfig::to_builder).unwrap_or_default();
         let timeouts = timeouts.operation_attempt_timeout(REQUEST_TIMEOUT);
         let config = config.into_builder().credentials_provider(SharedCredentialsProvider::new(sign_in.clone()));

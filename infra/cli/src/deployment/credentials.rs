@@ -10,13 +10,9 @@ use aws_credential_types::provider::error::CredentialsError;
 use aws_credential_types::provider::{self, ProvideCredentials, SharedCredentialsProvider, future};
 use oncebox::telemetry::redacted_message;
 
-use super::aws::REQUEST_TIMEOUT;
 use crate::failure::Failure;
 use crate::shell::Command;
 use crate::text::{Text, text};
-
-/// A renewal ends before the request that waits for it, which would report only a timeout.
-const RENEWAL_TIMEOUT: Duration = REQUEST_TIMEOUT.saturating_sub(Duration::from_secs(5));
 
 /// Provides the credentials of all clients.
 #[derive(Debug, Clone)]
@@ -27,11 +23,12 @@ pub(crate) struct SignIn {
     /// Whether the last renewal has failed.
     has_ended: Arc<AtomicBool>,
     remedy: Text,
+    renewal_timeout: Duration,
 }
 
 impl SignIn {
     /// Loads the credentials without a timeout, because a `credential_process` can ask the user for an MFA code.
-    pub(super) async fn start(config: &SdkConfig, region: &Region) -> Result<Self, Failure> {
+    pub(super) async fn start(config: &SdkConfig, region: &Region, renewal_timeout: Duration) -> Result<Self, Failure> {
         // A login can be renewed only in the Region where it was made.
         let [login, sso] = [Command::aws("login").option("region", region.as_ref()), Command::aws("sso login")]
             .map(Command::in_backticks);
@@ -47,7 +44,13 @@ impl SignIn {
         };
         let provider = config.credentials_provider().ok_or_else(|| failure("there are no credentials"))?;
         let first = provider.provide_credentials().await.map_err(|error| failure(&cause_of(&error)))?;
-        Ok(Self { provider, first: Arc::new(Mutex::new(Some(first))), has_ended: Arc::default(), remedy })
+        Ok(Self {
+            provider,
+            first: Arc::new(Mutex::new(Some(first))),
+            has_ended: Arc::default(),
+            remedy,
+            renewal_timeout,
+        })
     }
 
     /// Returns what to do if the last renewal has failed.
@@ -59,8 +62,8 @@ impl SignIn {
         if let Some(first) = self.first.lock().unwrap_or_else(PoisonError::into_inner).take() {
             return Ok(first);
         }
-        let renewed = tokio::time::timeout(RENEWAL_TIMEOUT, self.provider.provide_credentials()).await;
-        let renewed = renewed.unwrap_or_else(|_| Err(CredentialsError::provider_timed_out(RENEWAL_TIMEOUT)));
+        let renewed = tokio::time::timeout(self.renewal_timeout, self.provider.provide_credentials()).await;
+        let renewed = renewed.unwrap_or_else(|_| Err(CredentialsError::provider_timed_out(self.renewal_timeout)));
         self.has_ended.store(renewed.is_err(), Ordering::Relaxed);
         renewed.map_err(|error| CredentialsError::provider_error(format!("{}; {}", cause_of(&error), self.remedy)))
     }
