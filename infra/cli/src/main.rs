@@ -3,6 +3,7 @@
 //! Data flows one way. [`deployment`] reads the system from AWS, and [`rules`] finds mistakes in it. Each of the [`commands`]
 //! returns a report, which [`terminal`] prints and [`ui`] shows in the browser.
 
+mod aws;
 mod commands;
 mod deployment;
 mod failure;
@@ -20,6 +21,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 
+use crate::aws::Aws;
 use crate::commands::quarantine::act::{Verb, act};
 use crate::commands::quarantine::edit::edit;
 use crate::commands::quarantine::final_discard;
@@ -27,7 +29,6 @@ use crate::commands::quarantine::list::list;
 use crate::commands::quarantine::resolve::resolve;
 use crate::commands::quarantine::show::show;
 use crate::commands::{doctor, erase, reconcile, replay, restore, status, switch, timers, trace};
-use crate::deployment::aws::Aws;
 use crate::deployment::discovery;
 use crate::deployment::scope::Scope;
 use crate::deployment::system::System;

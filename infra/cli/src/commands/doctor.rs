@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::report::Report;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::facts::Facts;
 use crate::deployment::system::System;
 use crate::failure::Failure;

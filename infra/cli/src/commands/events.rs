@@ -4,7 +4,7 @@ use clap::Args;
 use jiff::Timestamp;
 use oncebox::operations::Selection;
 
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::horizon::Horizon;
 use crate::deployment::system::{DAY_MILLIS, KEEP_EVENTS};
 use crate::failure::Failure;

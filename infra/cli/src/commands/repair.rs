@@ -6,8 +6,8 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::events::Events;
-use crate::deployment::address::Address;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
+use crate::aws::address::Address;
 use crate::deployment::connections::{Broken, Connections, Outbox};
 use crate::deployment::judge::Doubt;
 use crate::deployment::queue::{self, Queue};

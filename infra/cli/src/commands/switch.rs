@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use super::operator::{Operator, Writing};
 use super::report::Report;
+use crate::aws::Aws;
 use crate::deployment::audit;
-use crate::deployment::aws::Aws;
 use crate::deployment::queue::Queue;
 use crate::deployment::system::{Setting, System};
 use crate::failure::Failure;

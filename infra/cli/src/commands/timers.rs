@@ -11,10 +11,10 @@ use serde::Serialize;
 
 use super::operator::{Operator, Writing};
 use super::report::Report;
+use crate::aws::Aws;
+use crate::aws::gaps::Weight;
 use crate::deployment::audit;
-use crate::deployment::aws::Aws;
 use crate::deployment::entity::{Entity, split};
-use crate::deployment::gaps::Weight;
 use crate::deployment::system::{Setting, System};
 use crate::deployment::timers::{self, CHANGED, MAX_DELAY, USUAL_DELAY, Verb, Waiting};
 use crate::failure::Failure;

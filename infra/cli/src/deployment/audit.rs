@@ -8,9 +8,9 @@ use oncebox::dynamodb::Item;
 use oncebox::operations::Entry;
 use serde::Serialize;
 
-use super::aws::Aws;
 use super::reader::Reader;
 use super::system::{Setting, System};
+use crate::aws::Aws;
 use crate::failure::Failure;
 use crate::text::text;
 

@@ -7,11 +7,11 @@ use oncebox::operations::{EntryKey, Quarantine, Summary};
 use oncebox::outbox::Destination;
 use serde::{Deserialize, Serialize};
 
-use super::address::Address;
-use super::aws::Aws;
 use super::occupied::Partitions;
 use super::reader::Reader;
 use super::system::{CONCURRENT_REQUESTS, Setting, System};
+use crate::aws::Aws;
+use crate::aws::address::Address;
 use crate::failure::Failure;
 
 /// A message in quarantine, as a list has shown it.

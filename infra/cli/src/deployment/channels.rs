@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::address::Address;
 use super::connections::Connections;
 use super::queue;
 use super::system::{Function, System};
+use crate::aws::address::Address;
 
 /// A topic, an event bus, or the routes that name queues directly.
 #[derive(Debug, Default)]

@@ -4,13 +4,13 @@ use aws_sdk_lambda::error::ProvideErrorMetadata;
 use aws_sdk_lambda::types::{EventSourceMappingConfiguration, FunctionConfiguration};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::aws::Aws;
 use super::connections::Connections;
-use super::gaps::Weight;
 use super::scope::Scope;
 use super::stages::Stages;
 use super::system::{CONCURRENT_REQUESTS, Function, Mapping, Setting, System, filter_patterns, split_qualifier};
 use super::unselected;
+use crate::aws::Aws;
+use crate::aws::gaps::Weight;
 use crate::failure::Failure;
 use crate::text::{Text, text};
 

@@ -12,10 +12,10 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::answer::{Answer, OUT_OF_TIME};
-use super::aws::{Aws, REQUEST_TIMEOUT};
 use super::crash::{Crash, FunctionError};
 use super::invoker::Invoker;
 use super::system::Function;
+use crate::aws::{Aws, REQUEST_TIMEOUT};
 use crate::failure::Failure;
 use crate::text::text;
 

@@ -5,9 +5,9 @@ use std::str::FromStr;
 
 use oncebox::dynamodb::{Item, StoreError};
 
-use super::aws::Aws;
 use super::filter::Filter;
 use super::reader::Reader;
+use crate::aws::Aws;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Entity {

@@ -5,9 +5,7 @@ use aws_sdk_dynamodb::types::{KeySchemaElement, ScalarAttributeType, TableDescri
 use futures::stream::{self, StreamExt, TryStreamExt};
 use serde_json::Value;
 
-use super::address::Address;
 use super::alarms::{self, Alarm, AlarmTopic};
-use super::aws::Aws;
 use super::connections::{Broken, Connections};
 use super::denied_topics;
 use super::queue::Queue;
@@ -17,6 +15,8 @@ use super::silence::without_logs;
 use super::subscriptions::Subscriptions;
 use super::system::{CONCURRENT_REQUESTS, Function, Setting, System};
 use super::topics::{self, Topic};
+use crate::aws::Aws;
+use crate::aws::address::Address;
 use crate::failure::Failure;
 
 /// Everything that the checks need.

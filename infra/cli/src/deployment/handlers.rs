@@ -4,11 +4,11 @@ use futures::stream::{self, StreamExt};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::aws::Aws;
 use super::dry_run;
 use super::invoker::Invoker;
 use super::subscriptions::Subscription;
 use super::system::{CONCURRENT_REQUESTS, Function, System};
+use crate::aws::Aws;
 use crate::failure::Failure;
 
 #[derive(Debug, Clone, Default, Deserialize)]

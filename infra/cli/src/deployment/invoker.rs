@@ -21,9 +21,9 @@ use aws_sdk_lambda::operation::invoke::{InvokeError, InvokeOutput};
 use futures::stream::{Stream, TryStreamExt};
 use tokio::sync::{Mutex, watch};
 
-use super::aws::Aws;
 use super::reader;
 use super::system::{Function, Setting};
+use crate::aws::Aws;
 use crate::failure::Failure;
 
 /// Invocations at a time, unless there are more consumers.

@@ -24,13 +24,13 @@ pub(crate) use self::records::is_in_restore_span;
 use self::records::{Age, Beginnings, InboxRow, Records};
 pub(crate) use self::state::{Doubt, Judgement, State};
 use super::answer::{Answer, Verdict};
-use super::aws::Aws;
 use super::connections::{Connections, Outbox};
 use super::dry_run;
 use super::invoker::Invoker;
 use super::occupied::Partitions;
 use super::subscriptions::Reach;
 use super::system::{CONCURRENT_REQUESTS, Function, System};
+use crate::aws::Aws;
 use crate::failure::Failure;
 use crate::text::text;
 

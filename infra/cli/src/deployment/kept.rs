@@ -10,10 +10,10 @@ use oncebox::dynamodb::{Item, Page, StoreError};
 use oncebox::operations::{Selection, StoredEvent};
 use tokio::time::Instant;
 
-use super::aws::Aws;
 use super::filter::Filter;
 use super::horizon::Ages;
 use super::reader::Reader;
+use crate::aws::Aws;
 use crate::failure::Failure;
 
 /// Events that are returned together, and that a consumer can check in one invocation.

@@ -2,23 +2,19 @@
 //!
 //! [`discovery`] finds the functions, from whose settings everything else follows.
 
-pub(crate) mod address;
 pub(crate) mod alarms;
 pub(crate) mod answer;
 pub(crate) mod audit;
-pub(crate) mod aws;
 pub(crate) mod cases;
 pub(crate) mod channels;
 pub(crate) mod connections;
 pub(crate) mod crash;
-mod credentials;
 mod denied_topics;
 pub(crate) mod discovery;
 pub(crate) mod dry_run;
 pub(crate) mod entity;
 pub(crate) mod facts;
 pub(crate) mod filter;
-pub(crate) mod gaps;
 pub(crate) mod handlers;
 pub(crate) mod horizon;
 pub(crate) mod invoker;
@@ -28,8 +24,6 @@ pub(crate) mod logs;
 pub(crate) mod metrics;
 pub(crate) mod occupied;
 pub(crate) mod outbox;
-pub(crate) mod pattern;
-pub(crate) mod policy;
 pub(crate) mod queue;
 pub(crate) mod reader;
 mod schedules;

@@ -9,9 +9,9 @@ use aws_sdk_dynamodb::types::{AttributeValue, KeysAndAttributes};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use oncebox::dynamodb::Item;
 
-use super::aws::Aws;
 use super::reader::Reader;
 use super::system::{CONCURRENT_REQUESTS, Function, Setting, System};
+use crate::aws::Aws;
 use crate::failure::Failure;
 
 /// The limit of `BatchGetItem`.

@@ -11,11 +11,11 @@ use oncebox::dynamodb::{Item, StoreError};
 use oncebox::event::Envelope;
 use oncebox::operations::StoredEvent;
 
-use super::aws::Aws;
 use super::connections::{Connections, Outbox};
-use super::gaps::Weight;
 use super::reader::{Reader, estimated_rows};
 use super::system::System;
+use crate::aws::Aws;
+use crate::aws::gaps::Weight;
 use crate::failure::Failure;
 use crate::shell::Suggest;
 use crate::text::{Text, text};

@@ -5,8 +5,8 @@ use aws_sdk_sqs::operation::get_queue_url::GetQueueUrlError;
 use aws_sdk_sqs::types::QueueAttributeName;
 use serde_json::Value;
 
-use super::address::Address;
-use super::aws::Aws;
+use crate::aws::Aws;
+use crate::aws::address::Address;
 use crate::failure::Failure;
 use crate::text::text;
 

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::address::Address;
-use super::aws::Aws;
 use super::connections::{Connections, Outbox};
+use super::queue;
 use super::subscriptions::{Subscription, Subscriptions};
 use super::system::{Function, System};
-use super::{policy, queue};
+use crate::aws::Aws;
+use crate::aws::address::Address;
+use crate::aws::policy;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Senders {

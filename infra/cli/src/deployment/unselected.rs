@@ -2,8 +2,8 @@
 
 use aws_sdk_lambda::types::{EventSourceMappingConfiguration, FunctionConfiguration};
 
-use super::aws::Aws;
 use super::system::{Function, Mapping, System, Unselected, split_qualifier};
+use crate::aws::Aws;
 use crate::failure::Failure;
 
 /// Keeps what discovery has seen beside the selection. `listed` is `None` if it has not listed all functions.

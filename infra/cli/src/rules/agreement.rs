@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::filter_keys::WrongKeys;
 use super::finding::Finding;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::handlers::{self, Handlers};
 use crate::deployment::senders::Senders;
 use crate::deployment::subscriptions::{Subscription, Subscriptions};

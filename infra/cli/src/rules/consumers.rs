@@ -7,7 +7,7 @@ use oncebox::operations::check_receive_count;
 use serde_json::Value;
 
 use super::doctor::Doctor;
-use crate::deployment::address::Address;
+use crate::aws::address::Address;
 use crate::deployment::queue::{self, Queue};
 use crate::deployment::system::{Function, Mapping, Setting};
 use crate::shell::Suggest;

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::deployment::address::Address;
-use crate::deployment::policy::list;
+use crate::aws::address::Address;
+use crate::aws::policy::list;
 use crate::deployment::subscriptions::Subscription;
 
 /// The keys that have another name in the attributes, in the body, and on an event bus.

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::doctor::Doctor;
 use super::stream_filter::passes_inserts;
-use crate::deployment::address::Address;
+use crate::aws::address::Address;
 use crate::deployment::facts::Table;
 use crate::deployment::queue;
 use crate::deployment::system::{Function, Mapping, Setting};

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::deployment::pattern::{Dialect, Message};
+use crate::aws::pattern::{Dialect, Message};
 
 /// The fields that the record of every new row has, with any value. It has no `OldImage` and no `userIdentity`.
 const VARYING: [&str; 10] = [

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use oncebox::outbox::{Destination, Routes};
 
 use super::doctor::Doctor;
-use crate::deployment::address::Address;
+use crate::aws::address::Address;
+use crate::aws::policy::{allows, has_other_sender, sending_services};
 use crate::deployment::connections::IN_TEMPLATE;
-use crate::deployment::policy::{allows, has_other_sender, sending_services};
 use crate::deployment::queue::{self, Queue};
 use crate::deployment::subscriptions::Subscription;
 use crate::deployment::system::{Function, Setting};

@@ -6,9 +6,9 @@ use std::io::{self, Write};
 use serde::Serialize;
 
 use super::table::{Overflow, Table};
+use crate::aws::gaps::{Gaps, Weight};
 use crate::commands::repair::Conditional;
 use crate::commands::report::Report;
-use crate::deployment::gaps::{Gaps, Weight};
 use crate::failure::{Failure, INTERRUPTED, NO_ANSWER};
 use crate::layout::Layout;
 use crate::text::{Part, Text, text};

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 
 use super::views::map::Snapshot;
 use super::views::{overview, parts};
+use crate::aws::Aws;
 use crate::commands::{repair, status};
-use crate::deployment::aws::Aws;
 use crate::deployment::channels::{self, Channel};
 use crate::deployment::connections::Connections;
 use crate::deployment::discovery;

@@ -26,7 +26,7 @@ use self::answer::Ui;
 use self::guard::Guard;
 use self::live::Live;
 use self::request::{Repair, Request};
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::scope::Scope;
 use crate::deployment::system::System;
 use crate::failure::Failure;

@@ -1,4 +1,4 @@
-"""Evaluates filter policies as SNS does, and as the CLI's `deployment/pattern` expects.
+"""Evaluates filter policies as SNS does, and as the CLI's `aws/pattern` expects.
 
 MiniStack finds no field below a list or behind a dotted key, takes null for a missing field, and takes the text "5" for a number.
 """

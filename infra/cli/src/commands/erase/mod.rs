@@ -17,8 +17,8 @@ use serde::Serialize;
 
 use super::operator::{Operator, Writing};
 use super::report::Report;
+use crate::aws::Aws;
 use crate::deployment::audit;
-use crate::deployment::aws::Aws;
 use crate::deployment::entity::{Entity, split};
 use crate::deployment::system::{CONCURRENT_REQUESTS, Setting, System};
 use crate::deployment::timers::{self, Verb, Waiting};

@@ -11,7 +11,7 @@ use oncebox::quarantine::Reason;
 use serde::Deserialize;
 
 use super::saved_list::SavedList;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::cases::Case;
 use crate::deployment::system::CONCURRENT_REQUESTS;
 use crate::failure::Failure;

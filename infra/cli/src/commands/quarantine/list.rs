@@ -8,9 +8,9 @@ use serde::Serialize;
 
 use super::filter::{Filter, select};
 use super::saved_list::SavedList;
+use crate::aws::Aws;
 use crate::commands::repair::Conditional;
 use crate::commands::report::Report;
-use crate::deployment::aws::Aws;
 use crate::deployment::cases::{self, Case};
 use crate::deployment::reader::Reader;
 use crate::deployment::system::{Function, System};

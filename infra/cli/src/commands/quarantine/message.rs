@@ -9,7 +9,7 @@ use oncebox::telemetry::redacted_message;
 use oncebox::time::Deadline;
 
 use super::done::Outcome;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::queue;
 use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;

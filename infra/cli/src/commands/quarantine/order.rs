@@ -12,7 +12,7 @@ use oncebox::event::Envelope;
 use oncebox::operations::{Entry, Quarantine, QuarantineError, in_sequence};
 use oncebox::quarantine::QuarantinedMessage;
 
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::cases::Case;
 use crate::deployment::system::CONCURRENT_REQUESTS;
 use crate::failure::Failure;

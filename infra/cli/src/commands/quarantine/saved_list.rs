@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::cases::Case;
 use crate::failure::Failure;
 use crate::text::text;

@@ -8,7 +8,7 @@ use super::done::{Done, Outcome};
 use super::message::CHANGED;
 use super::order::{fifo_in_order, is_standard};
 use super::saved_list::{self, SavedList};
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::cases::{self, Case};
 use crate::deployment::system::System;
 use crate::failure::Failure;

@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use super::message::not_in_quarantine;
 use super::saved_list;
+use crate::aws::Aws;
 use crate::commands::report::Report;
 use crate::deployment::audit::Action;
-use crate::deployment::aws::Aws;
 use crate::deployment::cases::Case;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Setting, System};
 use crate::deployment::{audit, cases};

@@ -18,7 +18,7 @@ use self::comparison::Comparison;
 use self::tally::Tally;
 use super::events::{Events, nothing_kept, selection};
 use super::repair;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::horizon::Horizon;
 use crate::deployment::invoker::Invoker;

@@ -6,9 +6,9 @@ use jiff::Timestamp;
 use oncebox::operations::StoredEvent;
 
 use super::comparison::{Comparison, Counts, Difference, Doubts};
+use crate::aws::Aws;
 use crate::commands::events::Events;
 use crate::commands::repair::{self, MissingEvents};
-use crate::deployment::aws::Aws;
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::judge::{Doubt, Judgement, State};
 use crate::deployment::outbox::id_of;

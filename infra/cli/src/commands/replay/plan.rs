@@ -12,10 +12,10 @@ use tokio::sync::Mutex;
 
 use super::source::{Admission, Source};
 use super::{Forecast, Replay, Replayed};
+use crate::aws::Aws;
+use crate::aws::address::Address;
 use crate::commands::events::selection;
 use crate::commands::repair;
-use crate::deployment::address::Address;
-use crate::deployment::aws::Aws;
 use crate::deployment::horizon::Horizon;
 use crate::deployment::invoker::Invoker;
 use crate::deployment::judge::{Judge, Judgement, State};

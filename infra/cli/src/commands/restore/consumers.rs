@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::losses::Producers;
 use super::spans::spans_of;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::dry_run;
 use crate::deployment::invoker::Invoker;
 use crate::deployment::system::{Function, Setting, System};

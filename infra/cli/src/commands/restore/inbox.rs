@@ -7,7 +7,7 @@ use oncebox::inbox::InboxTable;
 use oncebox::restore::{LostWrite, Resent, Restore, Spans, UnmatchedRows};
 
 use super::losses::Producers;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::filter::Filter;
 use crate::deployment::reader::Reader;
 use crate::deployment::system::{Function, Setting};

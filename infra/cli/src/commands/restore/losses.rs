@@ -8,8 +8,8 @@ use oncebox::restore::{LostWrite, Spans};
 use serde::Serialize;
 
 use super::spans::spans_of;
+use crate::aws::Aws;
 use crate::deployment::audit;
-use crate::deployment::aws::Aws;
 use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
 

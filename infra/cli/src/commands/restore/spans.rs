@@ -2,7 +2,7 @@
 
 use oncebox::restore::Spans;
 
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::system::{Function, Setting};
 use crate::failure::Failure;
 use crate::text::text;

@@ -10,7 +10,7 @@ use oncebox::restore::Spans;
 use serde::Serialize;
 
 use super::losses::Gap;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
 use crate::shell::Command;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::deployment::address::Address;
+use crate::aws::address::Address;
 use crate::shell::Options;
 use crate::wording::{at_least, count, duration};
 

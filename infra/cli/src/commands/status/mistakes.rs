@@ -8,7 +8,7 @@ use oncebox::operations::MistakeLog;
 use serde::{Deserialize, Serialize};
 
 use super::concern::Concern;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::logs;
 use crate::deployment::metrics::{Metric, Metrics};
 use crate::deployment::system::{Function, System};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::figures::MAX_COUNTED;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::cases;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, System};
 use crate::failure::Failure;

@@ -8,8 +8,8 @@ use oncebox::operations::StoredEvent;
 
 use super::concerns::Health;
 use super::figures::{Consumer, MAX_COUNTED, MissingQueue, Outbox, Relay, Retrying, Status};
-use crate::deployment::address::Address;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
+use crate::aws::address::Address;
 use crate::deployment::logs::{self, FailedAttempt};
 use crate::deployment::metrics::{Metric, Metrics};
 use crate::deployment::outbox::is_published;

@@ -6,7 +6,7 @@ use oncebox::operations::Timers;
 use serde::Serialize;
 
 use super::concern::Concern;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::entity::text;
 use crate::deployment::reader::Reader;
 use crate::deployment::timers::{MAX_DELAY, USUAL_DELAY};

@@ -2,9 +2,9 @@
 
 use super::search::id_in;
 use super::story::{Event, Trace, What};
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
+use crate::aws::gaps::Weight;
 use crate::deployment::connections::{Connections, Outbox};
-use crate::deployment::gaps::Weight;
 use crate::deployment::outbox::Search;
 use crate::deployment::system::System;
 use crate::shell::Suggest;

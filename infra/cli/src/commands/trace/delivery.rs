@@ -12,11 +12,11 @@ use oncebox::outbox::Destination;
 
 use super::search::{Lead, id_in};
 use super::story::{Step, What};
+use crate::aws::Aws;
+use crate::aws::address::Address;
 use crate::commands::events::{Events, aggregate};
 use crate::commands::repair::{self, MissingEvents, resume};
-use crate::deployment::address::Address;
 use crate::deployment::answer::Verdict;
-use crate::deployment::aws::Aws;
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::judge::{Doubt, Judge, Judgement, State};
 use crate::deployment::kept::KeptEvents;

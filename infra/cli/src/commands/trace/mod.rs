@@ -29,7 +29,7 @@ use self::search::Lead;
 use self::stored::{Stored, Tables};
 use self::story::{Event, Step, Timeline, Trace, What};
 use super::repair;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::judge::Judge;
 use crate::deployment::occupied::Partitions;

@@ -6,7 +6,7 @@ use oncebox::operations::StoredEvent;
 
 use super::search::Lead;
 use super::story::{Step, What};
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::logs::{self, FailedAttempt};
 use crate::deployment::outbox::Row;

@@ -9,8 +9,8 @@ use oncebox::http::Response;
 use oncebox::operations::{Advice, PendingCall, Summary};
 use oncebox::quarantine::Reason;
 
+use crate::aws::address::Address;
 use crate::commands::repair::Conditional;
-use crate::deployment::address::Address;
 use crate::deployment::system::{Function, Setting, System};
 use crate::shell::{Command, Options, Suggest, quoted};
 use crate::text::{Text, text};

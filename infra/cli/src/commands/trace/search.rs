@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use oncebox::event::Envelope;
 use oncebox::operations::{Quarantine, Summary, event_time};
 
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
+use crate::aws::gaps::Weight;
 use crate::deployment::cases;
-use crate::deployment::gaps::Weight;
 use crate::deployment::logs::{self, FailedAttempt};
 use crate::deployment::outbox::{MAX_ROWS, MAX_SCANNED, Row, cause_of, id_of};
 use crate::deployment::system::System;

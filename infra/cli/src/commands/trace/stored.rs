@@ -7,8 +7,8 @@ use oncebox::quarantine::Reason;
 
 use super::remedy::{History, Remedy};
 use super::story::{Step, What};
+use crate::aws::Aws;
 use crate::deployment::audit::{self, Action};
-use crate::deployment::aws::Aws;
 use crate::deployment::judge::is_in_restore_span;
 use crate::deployment::occupied::{self, Partitions};
 use crate::deployment::system::{Function, Setting, System};

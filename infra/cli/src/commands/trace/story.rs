@@ -7,11 +7,11 @@ use serde::{Serialize, Serializer};
 use serde_json::Value;
 
 use super::remedy::BOOK_A_SEQUENCE;
+use crate::aws::gaps::Gaps;
 use crate::commands::repair::Conditional;
 use crate::commands::report::Report;
 use crate::commands::timers::Shown;
 use crate::deployment::audit::Action;
-use crate::deployment::gaps::Gaps;
 use crate::rules::Warning;
 use crate::shell::Command;
 use crate::text::{Text, for_scripts, text};

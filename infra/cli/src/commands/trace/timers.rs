@@ -1,8 +1,8 @@
 //! Adds what still waits for an entity, and what people did to its timers and its payload.
 
 use super::story::Trace;
+use crate::aws::Aws;
 use crate::commands::timers::{Shown, advice};
-use crate::deployment::aws::Aws;
 use crate::deployment::entity::{Entity, split};
 use crate::deployment::system::{Setting, System};
 use crate::deployment::{audit, timers};

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use oncebox::operations::StoredEvent;
 
 use super::{Connections, Outbox, are_twins};
-use crate::deployment::address::Address;
+use crate::aws::address::Address;
+use crate::aws::policy;
+use crate::deployment::queue;
 use crate::deployment::subscriptions::Reach;
 use crate::deployment::system::{Function, System};
-use crate::deployment::{policy, queue};
 
 /// After a subscription by hand, CloudFormation keeps the ARN of the deleted one, and its next change of the filter fails.
 pub(crate) const IN_TEMPLATE: &str =

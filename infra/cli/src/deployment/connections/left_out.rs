@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{Connections, Outbox, are_twins};
-use crate::deployment::address::Address;
-use crate::deployment::gaps::Gaps;
+use crate::aws::address::Address;
+use crate::aws::gaps::Gaps;
 use crate::deployment::queue;
 use crate::deployment::subscriptions::Subscriber;
 use crate::deployment::system::{Function, KEEP_EVENTS, System};

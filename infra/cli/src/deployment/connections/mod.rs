@@ -25,14 +25,14 @@ use oncebox::outbox::{Destination, Routes};
 use serde_json::Value;
 
 pub(crate) use self::broken::{Broken, IN_TEMPLATE};
-use super::aws::Aws;
-use super::gaps::Gaps;
-use super::policy;
 use super::queue::Queue;
 use super::subscriptions::{Reach, Subscription, Subscriptions, other_rules, subscribed_topics};
 use super::system::{CONCURRENT_REQUESTS, Function, Setting, System};
 use super::unselected;
-use crate::deployment::address::Address;
+use crate::aws::Aws;
+use crate::aws::address::Address;
+use crate::aws::gaps::Gaps;
+use crate::aws::policy;
 use crate::failure::Failure;
 
 #[derive(Debug, Clone, Default)]

@@ -10,8 +10,8 @@ use oncebox::operations::{PendingCallError, PendingCalls, StoredEvent};
 use tokio::sync::Mutex;
 
 use super::state::Doubt;
+use crate::aws::Aws;
 use crate::deployment::answer::Verdict;
-use crate::deployment::aws::Aws;
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::handlers::{self, Handlers};
 use crate::deployment::invoker::Invoker;

@@ -4,9 +4,9 @@ use jiff::Timestamp;
 use oncebox::operations::{Quarantine, StoredEvent};
 use oncebox::restore::Spans;
 
+use crate::aws::Aws;
 use crate::deployment::answer::{Answer, Verdict};
 use crate::deployment::audit;
-use crate::deployment::aws::Aws;
 use crate::deployment::connections::Connections;
 use crate::deployment::occupied::Partitions;
 use crate::deployment::system::{Function, Setting};

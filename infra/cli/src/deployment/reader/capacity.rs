@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aws_sdk_dynamodb::types::{BillingMode, TableDescription};
 
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::wording;
 
 /// Read units a second, however many more a table can serve.

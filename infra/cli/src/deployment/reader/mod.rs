@@ -18,8 +18,8 @@ use oncebox::dynamodb::{Item, Page, StoreError};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::aws::Aws;
 use super::filter::Filter;
+use crate::aws::Aws;
 use crate::progress::{self, RowCounter};
 use capacity::{Capacity, FULL_PAGE_ROWS};
 use pace::Pace;

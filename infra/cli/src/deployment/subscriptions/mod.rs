@@ -9,10 +9,10 @@ use oncebox::outbox::{Destination, Routes};
 use serde_json::Value;
 
 pub(super) use self::read::{other_rules, subscribed_topics};
-use super::pattern::{Message, Tested};
 use super::queue;
 use super::system::Function;
-use crate::deployment::address::Address;
+use crate::aws::address::Address;
+use crate::aws::pattern::{Message, Tested};
 use crate::failure::Failure;
 
 /// The subscriptions of the system's topics and the rules of its event buses, which say who receives which event.

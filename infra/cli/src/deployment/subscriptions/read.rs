@@ -8,8 +8,8 @@ use oncebox::outbox::{Destination, Routes};
 use serde_json::Value;
 
 use super::{Subscriber, Subscription, Subscriptions, Unread};
-use crate::deployment::address::Address;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
+use crate::aws::address::Address;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, Setting, System};
 use crate::failure::Failure;
 

@@ -11,8 +11,8 @@ use oncebox::operations::{AppliedEvent, StoredEvent};
 
 use super::mapping::Mapping;
 use super::setting::Setting;
-use crate::deployment::address::Address;
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
+use crate::aws::address::Address;
 use crate::failure::Failure;
 
 pub(crate) const DAY_MILLIS: i64 = 86_400_000;

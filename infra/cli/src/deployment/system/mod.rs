@@ -16,9 +16,9 @@ pub(super) use self::function::{TABLES, split_qualifier};
 pub(crate) use self::mapping::Mapping;
 pub(super) use self::mapping::filter_patterns;
 pub(crate) use self::setting::Setting;
-use super::address::Address;
-use super::aws::Aws;
 use super::scope::Scope;
+use crate::aws::Aws;
+use crate::aws::address::Address;
 use crate::failure::Failure;
 use crate::shell::Options;
 

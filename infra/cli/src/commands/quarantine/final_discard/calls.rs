@@ -2,7 +2,7 @@
 
 use oncebox::operations::{PendingCall, PendingCallError, PendingCalls};
 
-use crate::deployment::aws::Aws;
+use crate::aws::Aws;
 use crate::deployment::system::{Function, Setting};
 use crate::failure::Failure;
 use crate::shell::quoted;

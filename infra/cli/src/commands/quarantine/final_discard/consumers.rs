@@ -9,8 +9,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::unfinished::Unfinished;
+use crate::aws::Aws;
 use crate::commands::quarantine::origin::owners;
-use crate::deployment::aws::Aws;
 use crate::deployment::cases::Case;
 use crate::deployment::crash::FunctionError;
 use crate::deployment::dry_run;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{DISCARDED_BEFORE, calls, not_yet};
+use crate::aws::Aws;
 use crate::deployment::audit;
-use crate::deployment::aws::Aws;
 use crate::deployment::cases::Case;
 use crate::deployment::reader::Reader;
 use crate::deployment::system::{Function, Setting, System};

@@ -1,3 +1,13 @@
+//! The clients of AWS, and the formats of AWS itself: addresses, policies and patterns.
+//!
+//! Nothing here knows which functions the system has. [`gaps`] collects what the clients could not read.
+
+pub(crate) mod address;
+mod credentials;
+pub(crate) mod gaps;
+pub(crate) mod pattern;
+pub(crate) mod policy;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,12 +17,12 @@ use aws_credential_types::provider::SharedCredentialsProvider;
 use oncebox::dynamodb::{Database, DynamoStore};
 use oncebox::relay::Publisher;
 
-use super::credentials::SignIn;
-use super::gaps::Gaps;
+use self::credentials::SignIn;
+use self::gaps::Gaps;
 use crate::failure::Failure;
 
 /// How long a request can take. The 5 s of the functions are too short for a search in a large log.
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// A renewal of the credentials ends before the request that waits for it, which would report only a timeout.
 const RENEWAL_TIMEOUT: Duration = REQUEST_TIMEOUT.saturating_sub(Duration::from_secs(5));
 

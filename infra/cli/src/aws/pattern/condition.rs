@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use serde_json::{Number, Value};
 
 use super::{Dialect, all, any};
-use crate::deployment::policy::list;
+use crate::aws::policy::list;
 
 /// One element of the list that a pattern has for a field.
 pub(super) enum Condition<'a> {
