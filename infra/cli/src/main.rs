@@ -11,6 +11,7 @@ mod layout;
 mod progress;
 mod rules;
 mod shell;
+mod tables;
 mod terminal;
 mod text;
 mod ui;
@@ -32,8 +33,8 @@ use crate::commands::{doctor, erase, reconcile, replay, restore, status, switch,
 use crate::deployment::discovery;
 use crate::deployment::scope::Scope;
 use crate::deployment::system::System;
-use crate::deployment::timers::Verb::{Cancel, Fire};
 use crate::failure::Failure;
+use crate::tables::timers::Verb::{Cancel, Fire};
 use crate::terminal::args::{Arguments, Command, Quarantine, Timers};
 use crate::terminal::prompt::Prompt;
 use crate::terminal::screen::{Printer, explain};

@@ -5,10 +5,10 @@ use jiff::Timestamp;
 use oncebox::operations::Selection;
 
 use crate::aws::Aws;
-use crate::deployment::horizon::Horizon;
 use crate::deployment::system::{DAY_MILLIS, KEEP_EVENTS};
 use crate::failure::Failure;
 use crate::shell::Options;
+use crate::tables::horizon::Horizon;
 use crate::text::text;
 use crate::wording;
 

@@ -8,11 +8,11 @@ use serde::Serialize;
 use super::operator::{Operator, Writing};
 use super::report::Report;
 use crate::aws::Aws;
-use crate::deployment::audit;
 use crate::deployment::queue::Queue;
 use crate::deployment::system::{Setting, System};
 use crate::failure::Failure;
 use crate::shell::Suggest;
+use crate::tables::audit;
 use crate::text::text;
 use crate::wording;
 

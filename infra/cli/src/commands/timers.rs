@@ -13,12 +13,12 @@ use super::operator::{Operator, Writing};
 use super::report::Report;
 use crate::aws::Aws;
 use crate::aws::gaps::Weight;
-use crate::deployment::audit;
-use crate::deployment::entity::{Entity, split};
 use crate::deployment::system::{Setting, System};
-use crate::deployment::timers::{self, CHANGED, MAX_DELAY, USUAL_DELAY, Verb, Waiting};
 use crate::failure::Failure;
 use crate::shell::{Options, Suggest, quoted};
+use crate::tables::audit;
+use crate::tables::entity::{Entity, split};
+use crate::tables::timers::{self, CHANGED, MAX_DELAY, USUAL_DELAY, Verb, Waiting};
 use crate::text::{Text, text};
 use crate::wording;
 

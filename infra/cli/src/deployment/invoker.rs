@@ -21,10 +21,10 @@ use aws_sdk_lambda::operation::invoke::{InvokeError, InvokeOutput};
 use futures::stream::{Stream, TryStreamExt};
 use tokio::sync::{Mutex, watch};
 
-use super::reader;
 use super::system::{Function, Setting};
 use crate::aws::Aws;
 use crate::failure::Failure;
+use crate::tables::reader;
 
 /// Invocations at a time, unless there are more consumers.
 const MAX_INVOCATIONS: usize = 6;

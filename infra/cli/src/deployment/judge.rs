@@ -27,11 +27,11 @@ use super::answer::{Answer, Verdict};
 use super::connections::{Connections, Outbox};
 use super::dry_run;
 use super::invoker::Invoker;
-use super::occupied::Partitions;
 use super::subscriptions::Reach;
 use super::system::{CONCURRENT_REQUESTS, Function, System};
 use crate::aws::Aws;
 use crate::failure::Failure;
+use crate::tables::occupied::Partitions;
 use crate::text::text;
 
 pub(crate) struct Judge<'a> {

@@ -14,8 +14,8 @@ use crate::commands::quarantine::targets::Targets;
 use crate::commands::replay::Replay;
 use crate::commands::switch::Switch;
 use crate::commands::timers::Target;
-use crate::deployment::entity::Entity;
 use crate::deployment::scope::Scope;
+use crate::tables::entity::Entity;
 
 /// Shows what happened to each event of a system with oncebox, and repairs what failed.
 #[derive(Debug, Parser)]

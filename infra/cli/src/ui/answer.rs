@@ -12,11 +12,11 @@ use crate::commands::quarantine::{list, show};
 use crate::commands::status::figures::MAX_COUNTED;
 use crate::commands::{doctor, switch, timers, trace};
 use crate::deployment::discovery;
-use crate::deployment::entity::Entity;
 use crate::deployment::scope::Scope;
 use crate::deployment::system::Setting;
 use crate::failure::Failure;
 use crate::progress::{self, Progress};
+use crate::tables::entity::Entity;
 use crate::text::text;
 
 /// Messages on the page of the quarantine, and timers on theirs.

@@ -14,9 +14,9 @@ use crate::commands::quarantine::filter::TextFilter;
 use crate::commands::quarantine::resolve::{self, Resolve};
 use crate::commands::quarantine::targets::Targets;
 use crate::commands::quarantine::{final_discard, selection};
-use crate::deployment::cases::Case;
 use crate::deployment::system::System;
 use crate::failure::Failure;
+use crate::tables::cases::Case;
 use crate::text::Text;
 
 /// The page has asked before it sent the form.

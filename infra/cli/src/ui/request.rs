@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use crate::commands::quarantine::act::Verb;
 use crate::commands::quarantine::filter::Filter;
-use crate::deployment::timers;
+use crate::tables::timers;
 
 pub(super) enum Request {
     Overview,

@@ -18,13 +18,13 @@ use serde::Serialize;
 use super::operator::{Operator, Writing};
 use super::report::Report;
 use crate::aws::Aws;
-use crate::deployment::audit;
-use crate::deployment::entity::{Entity, split};
 use crate::deployment::system::{CONCURRENT_REQUESTS, Setting, System};
-use crate::deployment::timers::{self, Verb, Waiting};
 use crate::failure::Failure;
 use crate::progress::{self, Interruption};
 use crate::shell::Suggest;
+use crate::tables::audit;
+use crate::tables::entity::{Entity, split};
+use crate::tables::timers::{self, Verb, Waiting};
 use crate::text::{Text, text};
 use crate::wording::{self, count};
 

@@ -4,9 +4,9 @@ use aws_sdk_dynamodb::types::{AttributeValue, Delete, TransactWriteItem};
 use oncebox::operations::StoredEvent;
 
 use super::{Eraser, Payload, Plan, Write};
-use crate::deployment::entity::{split, text};
-use crate::deployment::outbox::{id_of, is_published};
 use crate::failure::Failure;
+use crate::tables::entity::{split, text};
+use crate::tables::outbox::{id_of, is_published};
 
 pub(super) struct KeptRow {
     table: String,

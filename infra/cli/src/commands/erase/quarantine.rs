@@ -16,12 +16,13 @@ use oncebox::time::Deadline;
 use super::{Eraser, Payload, Plan, Write, cut};
 use crate::commands::quarantine::message::{TIMEOUT, consumer_of, pending_call};
 use crate::deployment::dry_run::{self, Identity};
-use crate::deployment::entity::{Entity, split, text};
-use crate::deployment::reader::Reader;
 use crate::deployment::system::CONCURRENT_REQUESTS;
-use crate::deployment::{audit, cases};
 use crate::failure::Failure;
 use crate::shell::{Suggest, quoted};
+use crate::tables::audit;
+use crate::tables::cases;
+use crate::tables::entity::{Entity, split, text};
+use crate::tables::reader::Reader;
 use crate::text::{Text, text};
 use crate::wording::count;
 

@@ -17,11 +17,11 @@ use super::pace::run_each;
 use super::targets::{Selected, Targets, describe, nothing_selected};
 use crate::aws::Aws;
 use crate::commands::operator::Operator;
-use crate::deployment::audit;
-use crate::deployment::cases::Case;
 use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::shell::{Options, Suggest};
+use crate::tables::audit;
+use crate::tables::cases::Case;
 use crate::text::text;
 use crate::wording::{DISCARD_COVERS_ALL, count};
 

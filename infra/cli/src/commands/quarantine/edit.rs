@@ -17,9 +17,10 @@ use super::origin::owners;
 use crate::aws::Aws;
 use crate::commands::operator::{Operator, Writing};
 use crate::deployment::system::System;
-use crate::deployment::{audit, cases};
 use crate::failure::Failure;
 use crate::shell::Suggest;
+use crate::tables::audit;
+use crate::tables::cases;
 use crate::text::{Text, text};
 use crate::wording::count;
 

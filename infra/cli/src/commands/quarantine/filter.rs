@@ -12,11 +12,11 @@ use serde::Deserialize;
 
 use super::saved_list::SavedList;
 use crate::aws::Aws;
-use crate::deployment::cases::Case;
 use crate::deployment::system::CONCURRENT_REQUESTS;
 use crate::failure::Failure;
 use crate::progress;
 use crate::shell::Options;
+use crate::tables::cases::Case;
 
 /// Selects messages in quarantine. The page has the same parameters, where an empty one selects messages without a value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args, Deserialize)]

@@ -11,11 +11,11 @@ use super::saved_list::SavedList;
 use crate::aws::Aws;
 use crate::commands::repair::Conditional;
 use crate::commands::report::Report;
-use crate::deployment::cases::{self, Case};
-use crate::deployment::reader::Reader;
 use crate::deployment::system::{Function, System};
 use crate::failure::Failure;
 use crate::shell::{Options, Suggest};
+use crate::tables::cases::{self, Case};
+use crate::tables::reader::Reader;
 use crate::text::{Text, text};
 use crate::wording::count;
 

@@ -13,10 +13,10 @@ use oncebox::operations::{Entry, Quarantine, QuarantineError, in_sequence};
 use oncebox::quarantine::QuarantinedMessage;
 
 use crate::aws::Aws;
-use crate::deployment::cases::Case;
 use crate::deployment::system::CONCURRENT_REQUESTS;
 use crate::failure::Failure;
 use crate::progress;
+use crate::tables::cases::Case;
 
 /// What the event in a message says about its place.
 struct Place {

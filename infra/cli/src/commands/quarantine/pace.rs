@@ -8,9 +8,9 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::done::{Done, Outcome};
-use crate::deployment::cases::Case;
 use crate::failure::Failure;
 use crate::progress::{self, Interruption};
+use crate::tables::cases::Case;
 
 /// Messages that are sent at the same time.
 pub(super) const CONCURRENT_ACTIONS: usize = 8;

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use crate::aws::Aws;
-use crate::deployment::cases::Case;
 use crate::failure::Failure;
+use crate::tables::cases::Case;
 use crate::text::text;
 
 const LIST_PREFIX: &str = "list-";

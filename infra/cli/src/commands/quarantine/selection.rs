@@ -9,10 +9,10 @@ use super::message::CHANGED;
 use super::order::{fifo_in_order, is_standard};
 use super::saved_list::{self, SavedList};
 use crate::aws::Aws;
-use crate::deployment::cases::{self, Case};
 use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::progress::{self, Interruption};
+use crate::tables::cases::{self, Case};
 use crate::text::text;
 
 /// Saves the messages at these positions of a list as a new list, and returns its name.

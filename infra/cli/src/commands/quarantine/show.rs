@@ -9,12 +9,13 @@ use super::message::not_in_quarantine;
 use super::saved_list;
 use crate::aws::Aws;
 use crate::commands::report::Report;
-use crate::deployment::audit::Action;
-use crate::deployment::cases::Case;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Setting, System};
-use crate::deployment::{audit, cases};
 use crate::failure::Failure;
 use crate::shell::{Options, Suggest};
+use crate::tables::audit;
+use crate::tables::audit::Action;
+use crate::tables::cases;
+use crate::tables::cases::Case;
 use crate::text::text;
 use crate::wording::count;
 

@@ -10,10 +10,10 @@ use super::order::{fifo_in_order, is_standard};
 use super::saved_list;
 use crate::aws::Aws;
 use crate::commands::operator::Writing;
-use crate::deployment::cases::{self, Case};
 use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::shell::{Command, Options, Suggest};
+use crate::tables::cases::{self, Case};
 use crate::text::{Text, text};
 use crate::wording::count;
 

@@ -6,8 +6,8 @@ use serde::{Serialize, Serializer};
 
 use crate::commands::repair::Conditional;
 use crate::commands::report::Report;
-use crate::deployment::horizon::Horizon;
 use crate::deployment::judge::Doubt;
+use crate::tables::horizon::Horizon;
 use crate::text::Text;
 
 #[derive(Debug, Default, Serialize)]

@@ -20,13 +20,13 @@ use super::events::{Events, nothing_kept, selection};
 use super::repair;
 use crate::aws::Aws;
 use crate::deployment::connections::{Connections, Outbox};
-use crate::deployment::horizon::Horizon;
 use crate::deployment::invoker::Invoker;
 use crate::deployment::judge::Judge;
-use crate::deployment::kept::KeptEvents;
 use crate::deployment::subscriptions::Reach;
 use crate::deployment::system::{Function, System};
 use crate::failure::Failure;
+use crate::tables::horizon::Horizon;
+use crate::tables::kept::KeptEvents;
 use crate::wording::count;
 
 /// How long an event can be on its way.

@@ -11,9 +11,9 @@ use crate::commands::events::Events;
 use crate::commands::repair::{self, MissingEvents};
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::judge::{Doubt, Judgement, State};
-use crate::deployment::outbox::id_of;
 use crate::deployment::system::{Function, System};
 use crate::shell::{Command, Options, Suggest};
+use crate::tables::outbox::id_of;
 use crate::text::{Text, text};
 
 pub(super) struct Tally<'a> {

@@ -22,12 +22,12 @@ use super::operator::{Operator, Writing};
 use super::report::Report;
 use crate::aws::Aws;
 use crate::aws::gaps::Weight;
-use crate::deployment::audit::{self, Action};
 use crate::deployment::connections::Connections;
-use crate::deployment::horizon::Horizon;
 use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::shell::{Command, Options, Suggest};
+use crate::tables::audit::{self, Action};
+use crate::tables::horizon::Horizon;
 use crate::text::{Text, text};
 use crate::wording::count;
 

@@ -6,7 +6,7 @@ use oncebox::dynamodb::Item;
 use oncebox::restore::{Lost, LostWrite, Restore};
 use serde::Serialize;
 
-use crate::deployment::audit;
+use crate::tables::audit;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Discarded {

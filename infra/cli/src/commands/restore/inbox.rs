@@ -8,10 +8,10 @@ use oncebox::restore::{LostWrite, Resent, Restore, Spans, UnmatchedRows};
 
 use super::losses::Producers;
 use crate::aws::Aws;
-use crate::deployment::filter::Filter;
-use crate::deployment::reader::Reader;
 use crate::deployment::system::{Function, Setting};
 use crate::failure::Failure;
+use crate::tables::filter::Filter;
+use crate::tables::reader::Reader;
 
 /// The end of the latest span that the writer of a row knew, in epoch milliseconds.
 const MARK: &str = "oncebox_restore";

@@ -9,9 +9,9 @@ use serde::Serialize;
 
 use super::spans::spans_of;
 use crate::aws::Aws;
-use crate::deployment::audit;
 use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
+use crate::tables::audit;
 
 /// The recorded action of an acceptance.
 const ACCEPTED: &str = "replay --restore --accept-losses";

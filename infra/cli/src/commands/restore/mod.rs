@@ -28,9 +28,9 @@ use super::events::Events;
 use super::operator::Operator;
 use super::replay::{Replay, RestoreOptions};
 use crate::aws::Aws;
-use crate::deployment::audit;
 use crate::deployment::system::{Setting, System};
 use crate::failure::Failure;
+use crate::tables::audit;
 use crate::text::text;
 
 /// Redoes what is lost. `explain` shows the forecast before the question.

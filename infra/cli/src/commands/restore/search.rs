@@ -18,13 +18,14 @@ use super::replaced::ReplacedUpserts;
 use super::report::{Doubtful, Missing, Restored};
 use crate::aws::Aws;
 use crate::aws::address::Address;
-use crate::deployment::entity::text;
-use crate::deployment::kept::KeptEvents;
-use crate::deployment::reader::Reader;
+use crate::deployment::dry_run;
 use crate::deployment::subscriptions::{Reach, Subscriptions};
 use crate::deployment::system::{Function, Setting, System};
-use crate::deployment::{dry_run, occupied};
 use crate::failure::Failure;
+use crate::tables::entity::text;
+use crate::tables::kept::KeptEvents;
+use crate::tables::occupied;
+use crate::tables::reader::Reader;
 use crate::text::text;
 
 /// The largest number of quarantined messages in one question to a consumer.

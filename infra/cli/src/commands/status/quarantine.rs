@@ -6,9 +6,9 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::figures::MAX_COUNTED;
 use crate::aws::Aws;
-use crate::deployment::cases;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, System};
 use crate::failure::Failure;
+use crate::tables::cases;
 
 /// Messages of each owner that are counted in a quarantine that is too large to scan.
 const MAX_OF_OWNER: usize = 200;

@@ -12,13 +12,14 @@ use crate::aws::Aws;
 use crate::aws::address::Address;
 use crate::deployment::logs::{self, FailedAttempt};
 use crate::deployment::metrics::{Metric, Metrics};
-use crate::deployment::outbox::is_published;
 use crate::deployment::queue::{self, Queue};
-use crate::deployment::reader::Reader;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, Mapping, Setting, System};
-use crate::deployment::{audit, occupied};
 use crate::failure::Failure;
 use crate::shell::Suggest;
+use crate::tables::audit;
+use crate::tables::occupied;
+use crate::tables::outbox::is_published;
+use crate::tables::reader::Reader;
 use crate::text::text;
 use crate::wording;
 

@@ -7,11 +7,11 @@ use serde::Serialize;
 
 use super::concern::Concern;
 use crate::aws::Aws;
-use crate::deployment::entity::text;
-use crate::deployment::reader::Reader;
-use crate::deployment::timers::{MAX_DELAY, USUAL_DELAY};
 use crate::failure::Failure;
 use crate::shell::{Options, Suggest};
+use crate::tables::entity::text;
+use crate::tables::reader::Reader;
+use crate::tables::timers::{MAX_DELAY, USUAL_DELAY};
 use crate::wording::{self, at_least, count};
 
 /// Timers that are counted. Millions can wait in a healthy system, and the page asks every few seconds.

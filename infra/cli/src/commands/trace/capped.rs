@@ -5,9 +5,9 @@ use super::story::{Event, Trace, What};
 use crate::aws::Aws;
 use crate::aws::gaps::Weight;
 use crate::deployment::connections::{Connections, Outbox};
-use crate::deployment::outbox::Search;
 use crate::deployment::system::System;
 use crate::shell::Suggest;
+use crate::tables::outbox::Search;
 use crate::text::text;
 
 /// Names what the cap can have hidden, and returns whether that includes the row of the searched event.

@@ -19,14 +19,14 @@ use crate::commands::repair::{self, MissingEvents, resume};
 use crate::deployment::answer::Verdict;
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::judge::{Doubt, Judge, Judgement, State};
-use crate::deployment::kept::KeptEvents;
 use crate::deployment::logs::{self, FailedAttempt, Fate, LAST_RETRY_MILLIS};
-use crate::deployment::occupied;
-use crate::deployment::outbox::Row;
 use crate::deployment::queue::Queue;
 use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
 use crate::shell::Suggest;
+use crate::tables::kept::KeptEvents;
+use crate::tables::occupied;
+use crate::tables::outbox::Row;
 use crate::text::{Text, text};
 use crate::wording::{self, count};
 

@@ -32,13 +32,13 @@ use super::repair;
 use crate::aws::Aws;
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::judge::Judge;
-use crate::deployment::occupied::Partitions;
-use crate::deployment::outbox::Search;
 use crate::deployment::senders::Senders;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, KEEP_EVENTS, System};
 use crate::progress;
 use crate::rules::{self, Warning};
 use crate::shell::{Suggest, quoted};
+use crate::tables::occupied::Partitions;
+use crate::tables::outbox::Search;
 use crate::text::{Text, text};
 use crate::wording::count;
 

@@ -9,10 +9,10 @@ use super::story::{Step, What};
 use crate::aws::Aws;
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::logs::{self, FailedAttempt};
-use crate::deployment::outbox::Row;
 use crate::deployment::subscriptions::Reach;
 use crate::deployment::system::{Setting, System};
 use crate::shell::{Command, Suggest};
+use crate::tables::outbox::Row;
 use crate::text::{Text, text};
 use crate::wording::{self, count};
 

@@ -7,13 +7,13 @@ use oncebox::operations::{Quarantine, Summary, event_time};
 
 use crate::aws::Aws;
 use crate::aws::gaps::Weight;
-use crate::deployment::cases;
 use crate::deployment::logs::{self, FailedAttempt};
-use crate::deployment::outbox::{MAX_ROWS, MAX_SCANNED, Row, cause_of, id_of};
 use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::progress;
 use crate::shell::Suggest;
+use crate::tables::cases;
+use crate::tables::outbox::{MAX_ROWS, MAX_SCANNED, Row, cause_of, id_of};
 
 /// What is known about an event before its consumers are asked.
 #[derive(Debug, Default)]

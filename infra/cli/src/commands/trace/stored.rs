@@ -8,12 +8,12 @@ use oncebox::quarantine::Reason;
 use super::remedy::{History, Remedy};
 use super::story::{Step, What};
 use crate::aws::Aws;
-use crate::deployment::audit::{self, Action};
 use crate::deployment::judge::is_in_restore_span;
-use crate::deployment::occupied::{self, Partitions};
 use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
 use crate::shell::{Suggest, quoted};
+use crate::tables::audit::{self, Action};
+use crate::tables::occupied::{self, Partitions};
 use crate::text::{Text, text};
 
 /// How long after its record an edit can be stored.

@@ -11,9 +11,9 @@ use crate::aws::gaps::Gaps;
 use crate::commands::repair::Conditional;
 use crate::commands::report::Report;
 use crate::commands::timers::Shown;
-use crate::deployment::audit::Action;
 use crate::rules::Warning;
 use crate::shell::Command;
+use crate::tables::audit::Action;
 use crate::text::{Text, for_scripts, text};
 use crate::wording::{self, count};
 

@@ -3,9 +3,10 @@
 use super::story::Trace;
 use crate::aws::Aws;
 use crate::commands::timers::{Shown, advice};
-use crate::deployment::entity::{Entity, split};
 use crate::deployment::system::{Setting, System};
-use crate::deployment::{audit, timers};
+use crate::tables::audit;
+use crate::tables::entity::{Entity, split};
+use crate::tables::timers;
 
 /// Timers in which an id without a type is searched.
 const MAX_SCANNED: usize = 5000;

@@ -13,13 +13,14 @@ use super::state::Doubt;
 use crate::aws::Aws;
 use crate::deployment::answer::Verdict;
 use crate::deployment::connections::{Connections, Outbox};
+use crate::deployment::dry_run;
 use crate::deployment::handlers::{self, Handlers};
 use crate::deployment::invoker::Invoker;
-use crate::deployment::occupied::{self, Partitions};
 use crate::deployment::subscriptions::Reach;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, Setting, System};
-use crate::deployment::{audit, dry_run};
 use crate::failure::Failure;
+use crate::tables::audit;
+use crate::tables::occupied::{self, Partitions};
 
 pub(super) struct FormerHandlers<'a> {
     aws: &'a Aws,

@@ -6,11 +6,11 @@ use oncebox::restore::Spans;
 
 use crate::aws::Aws;
 use crate::deployment::answer::{Answer, Verdict};
-use crate::deployment::audit;
 use crate::deployment::connections::Connections;
-use crate::deployment::occupied::Partitions;
 use crate::deployment::system::{Function, Setting};
 use crate::failure::Failure;
+use crate::tables::audit;
+use crate::tables::occupied::Partitions;
 use crate::text::text;
 
 #[derive(Debug, Default)]

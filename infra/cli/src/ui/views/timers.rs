@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use super::actions;
 use super::parts::{Tone, badge, banner, empty, encoded, next_steps, timestamp, trace_link};
 use crate::commands::timers::{Changed, Details, List, Shown};
-use crate::deployment::timers::{USUAL_DELAY, Verb};
+use crate::tables::timers::{USUAL_DELAY, Verb};
 use crate::wording::{count, printable};
 
 pub(crate) fn page(list: &List, entity: &str, is_whole: bool, allow_writes: bool) -> Markup {

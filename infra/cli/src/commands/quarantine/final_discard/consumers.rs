@@ -11,12 +11,12 @@ use serde_json::Value;
 use super::unfinished::Unfinished;
 use crate::aws::Aws;
 use crate::commands::quarantine::origin::owners;
-use crate::deployment::cases::Case;
 use crate::deployment::crash::FunctionError;
 use crate::deployment::dry_run;
 use crate::deployment::invoker::Invoker;
 use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
+use crate::tables::cases::Case;
 use crate::text::text;
 
 pub(super) struct Consumers<'a> {

@@ -26,12 +26,12 @@ use super::pace::{CONCURRENT_ACTIONS, run_each};
 use super::targets::{Selected, Targets, describe, nothing_selected};
 use crate::aws::Aws;
 use crate::commands::operator::Operator;
-use crate::deployment::audit;
-use crate::deployment::cases::Case;
 use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::progress;
 use crate::shell::Command;
+use crate::tables::audit;
+use crate::tables::cases::Case;
 use crate::text::{Text, text};
 use crate::wording::count;
 

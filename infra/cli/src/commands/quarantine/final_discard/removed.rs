@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use super::{DISCARDED_BEFORE, calls, not_yet};
 use crate::aws::Aws;
-use crate::deployment::audit;
-use crate::deployment::cases::Case;
-use crate::deployment::reader::Reader;
 use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
 use crate::shell::Suggest;
+use crate::tables::audit;
+use crate::tables::cases::Case;
+use crate::tables::reader::Reader;
 use crate::text::text;
 
 /// Where a message has been in quarantine.

@@ -9,8 +9,8 @@ use oncebox::operations::Entry;
 use serde::Serialize;
 
 use super::reader::Reader;
-use super::system::{Setting, System};
 use crate::aws::Aws;
+use crate::deployment::system::{Setting, System};
 use crate::failure::Failure;
 use crate::text::text;
 

@@ -10,8 +10,8 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use oncebox::dynamodb::Item;
 
 use super::reader::Reader;
-use super::system::{CONCURRENT_REQUESTS, Function, Setting, System};
 use crate::aws::Aws;
+use crate::deployment::system::{CONCURRENT_REQUESTS, Function, Setting, System};
 use crate::failure::Failure;
 
 /// The limit of `BatchGetItem`.

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::occupied::Partitions;
 use super::reader::Reader;
-use super::system::{CONCURRENT_REQUESTS, Setting, System};
 use crate::aws::Aws;
 use crate::aws::address::Address;
+use crate::deployment::system::{CONCURRENT_REQUESTS, Setting, System};
 use crate::failure::Failure;
 
 /// A message in quarantine, as a list has shown it.

@@ -43,7 +43,7 @@ pub(crate) async fn estimated_rows(aws: &Aws, table: &str) -> usize {
 }
 
 /// Returns the read units a second that a command can take from a table.
-pub(super) async fn allowed_units(aws: &Aws, table: &str) -> usize {
+pub(crate) async fn allowed_units(aws: &Aws, table: &str) -> usize {
     Capacity::read(aws, table, None).await.unwrap_or_default().pace()
 }
 

@@ -9,8 +9,8 @@ use oncebox::time::Deadline;
 use serde::{Deserialize, Serialize};
 
 use super::entity::{Entity, text};
-use super::system::{Setting, System};
 use crate::aws::{Aws, REQUEST_TIMEOUT};
+use crate::deployment::system::{Setting, System};
 use crate::failure::Failure;
 
 /// A timer that was set less than a minute ahead waits for the next run, so only a longer delay means something.

@@ -11,11 +11,11 @@ use oncebox::dynamodb::{Item, StoreError};
 use oncebox::event::Envelope;
 use oncebox::operations::StoredEvent;
 
-use super::connections::{Connections, Outbox};
 use super::reader::{Reader, estimated_rows};
-use super::system::System;
 use crate::aws::Aws;
 use crate::aws::gaps::Weight;
+use crate::deployment::connections::{Connections, Outbox};
+use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::shell::Suggest;
 use crate::text::{Text, text};

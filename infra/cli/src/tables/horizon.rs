@@ -4,8 +4,8 @@ use oncebox::dynamodb::Item;
 use oncebox::operations::StoredEvent;
 use serde::Serialize;
 
-use super::connections::Outbox;
-use super::system::DAY_MILLIS;
+use crate::deployment::connections::Outbox;
+use crate::deployment::system::DAY_MILLIS;
 use crate::wording::{self, count};
 
 /// The ages of the rows that were read.
