@@ -7,6 +7,7 @@ mod aws;
 mod commands;
 mod deployment;
 mod failure;
+mod invocations;
 mod layout;
 mod progress;
 mod rules;

@@ -23,14 +23,14 @@ use self::moved::FormerHandlers;
 pub(crate) use self::records::is_in_restore_span;
 use self::records::{Age, Beginnings, InboxRow, Records};
 pub(crate) use self::state::{Doubt, Judgement, State};
-use super::answer::{Answer, Verdict};
 use super::connections::{Connections, Outbox};
-use super::dry_run;
-use super::invoker::Invoker;
 use super::subscriptions::Reach;
 use super::system::{CONCURRENT_REQUESTS, Function, System};
 use crate::aws::Aws;
 use crate::failure::Failure;
+use crate::invocations::answer::{Answer, Verdict};
+use crate::invocations::dry_run;
+use crate::invocations::invoker::Invoker;
 use crate::tables::occupied::Partitions;
 use crate::text::text;
 

@@ -3,16 +3,11 @@
 //! [`discovery`] finds the functions, from whose settings everything else follows.
 
 pub(crate) mod alarms;
-pub(crate) mod answer;
 pub(crate) mod channels;
 pub(crate) mod connections;
-pub(crate) mod crash;
 mod denied_topics;
 pub(crate) mod discovery;
-pub(crate) mod dry_run;
 pub(crate) mod facts;
-pub(crate) mod handlers;
-pub(crate) mod invoker;
 pub(crate) mod judge;
 pub(crate) mod logs;
 pub(crate) mod metrics;

@@ -10,10 +10,10 @@ use serde::Serialize;
 use super::filter_keys::WrongKeys;
 use super::finding::Finding;
 use crate::aws::Aws;
-use crate::deployment::handlers::{self, Handlers};
 use crate::deployment::senders::Senders;
 use crate::deployment::subscriptions::{Subscription, Subscriptions};
 use crate::deployment::system::{Function, Setting, System};
+use crate::invocations::handlers::{self, Handlers};
 
 /// A finding that a correct deployment can also pass through.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -48,7 +48,7 @@ impl Verdict {
         Self::Transient(redacted_message(error))
     }
 
-    /// Returns the name in logs, the name of the metric, and what the consumer does. `infra/cli/src/deployment/answer.rs` decides by the
+    /// Returns the name in logs, the name of the metric, and what the consumer does. `infra/cli/src/invocations/answer.rs` decides by the
     /// name whether an event is missing.
     fn properties(&self) -> (&'static str, &'static str, MessageAction) {
         match self {

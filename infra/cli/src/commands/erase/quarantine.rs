@@ -15,9 +15,9 @@ use oncebox::time::Deadline;
 
 use super::{Eraser, Payload, Plan, Write, cut};
 use crate::commands::quarantine::message::{TIMEOUT, consumer_of, pending_call};
-use crate::deployment::dry_run::{self, Identity};
 use crate::deployment::system::CONCURRENT_REQUESTS;
 use crate::failure::Failure;
+use crate::invocations::dry_run::{self, Identity};
 use crate::shell::{Suggest, quoted};
 use crate::tables::audit;
 use crate::tables::cases;

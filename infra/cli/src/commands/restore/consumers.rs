@@ -12,10 +12,10 @@ use serde_json::Value;
 use super::losses::Producers;
 use super::spans::spans_of;
 use crate::aws::Aws;
-use crate::deployment::dry_run;
-use crate::deployment::invoker::Invoker;
 use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
+use crate::invocations::dry_run;
+use crate::invocations::invoker::Invoker;
 use crate::text::text;
 use crate::{progress, wording};
 

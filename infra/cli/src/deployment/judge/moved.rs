@@ -11,14 +11,14 @@ use tokio::sync::Mutex;
 
 use super::state::Doubt;
 use crate::aws::Aws;
-use crate::deployment::answer::Verdict;
 use crate::deployment::connections::{Connections, Outbox};
-use crate::deployment::dry_run;
-use crate::deployment::handlers::{self, Handlers};
-use crate::deployment::invoker::Invoker;
 use crate::deployment::subscriptions::Reach;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, Setting, System};
 use crate::failure::Failure;
+use crate::invocations::answer::Verdict;
+use crate::invocations::dry_run;
+use crate::invocations::handlers::{self, Handlers};
+use crate::invocations::invoker::Invoker;
 use crate::tables::audit;
 use crate::tables::occupied::{self, Partitions};
 

@@ -5,10 +5,10 @@ use oncebox::operations::{Quarantine, StoredEvent};
 use oncebox::restore::Spans;
 
 use crate::aws::Aws;
-use crate::deployment::answer::{Answer, Verdict};
 use crate::deployment::connections::Connections;
 use crate::deployment::system::{Function, Setting};
 use crate::failure::Failure;
+use crate::invocations::answer::{Answer, Verdict};
 use crate::tables::audit;
 use crate::tables::occupied::Partitions;
 use crate::text::text;

@@ -1,7 +1,7 @@
 //! The results of a judgement, and what they mean for a replay and for the exit status.
 
 use crate::aws::gaps::Gaps;
-use crate::deployment::answer::Answer;
+use crate::invocations::answer::Answer;
 
 /// What has happened to an event at a consumer. The first state that fits decides.
 #[derive(Debug, Clone, PartialEq, Eq)]

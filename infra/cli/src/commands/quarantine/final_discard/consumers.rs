@@ -11,11 +11,11 @@ use serde_json::Value;
 use super::unfinished::Unfinished;
 use crate::aws::Aws;
 use crate::commands::quarantine::origin::owners;
-use crate::deployment::crash::FunctionError;
-use crate::deployment::dry_run;
-use crate::deployment::invoker::Invoker;
 use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
+use crate::invocations::crash::FunctionError;
+use crate::invocations::dry_run;
+use crate::invocations::invoker::Invoker;
 use crate::tables::cases::Case;
 use crate::text::text;
 

@@ -21,8 +21,8 @@ use aws_sdk_lambda::operation::invoke::{InvokeError, InvokeOutput};
 use futures::stream::{Stream, TryStreamExt};
 use tokio::sync::{Mutex, watch};
 
-use super::system::{Function, Setting};
 use crate::aws::Aws;
+use crate::deployment::system::{Function, Setting};
 use crate::failure::Failure;
 use crate::tables::reader;
 

@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 use super::answer::{Answer, OUT_OF_TIME};
 use super::crash::{Crash, FunctionError};
 use super::invoker::Invoker;
-use super::system::Function;
 use crate::aws::{Aws, REQUEST_TIMEOUT};
+use crate::deployment::system::Function;
 use crate::failure::Failure;
 use crate::text::text;
 
@@ -45,7 +45,7 @@ struct Decoded {
 
 /// Asks a consumer what it would do with the events of one page. If it does not answer, the verdicts are `no_answer`, and
 /// the error says why. A command that asks about many pages passes its invoker.
-pub(super) async fn ask(
+pub(crate) async fn ask(
     aws: &Aws,
     invoker: Option<&Invoker>,
     consumer: &Function,

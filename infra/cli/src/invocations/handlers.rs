@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 
 use super::dry_run;
 use super::invoker::Invoker;
-use super::subscriptions::Subscription;
-use super::system::{CONCURRENT_REQUESTS, Function, System};
 use crate::aws::Aws;
+use crate::deployment::subscriptions::Subscription;
+use crate::deployment::system::{CONCURRENT_REQUESTS, Function, System};
 use crate::failure::Failure;
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -51,7 +51,7 @@ async fn ask<'a>(aws: &Aws, consumer: &'a Function) -> Option<(&'a Function, Han
 }
 
 /// Asks a consumer for its handlers. Returns `None` for a function that works, but cannot list them.
-pub(super) async fn list(
+pub(crate) async fn list(
     aws: &Aws,
     invoker: Option<&Invoker>,
     consumer: &Function,

@@ -18,7 +18,7 @@ pub(crate) struct Answer {
     pub(crate) error: String,
     /// Whether the event is a duplicate because of a final discard.
     #[serde(default, rename = "discarded")]
-    pub(super) is_discarded: bool,
+    pub(crate) is_discarded: bool,
 }
 
 /// The verdicts of the library, as a dry run means them.
