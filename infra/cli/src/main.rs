@@ -8,6 +8,7 @@ mod commands;
 mod deployment;
 mod failure;
 mod invocations;
+mod judge;
 mod layout;
 mod progress;
 mod rules;

@@ -6,7 +6,7 @@ use serde::{Serialize, Serializer};
 
 use crate::commands::repair::Conditional;
 use crate::commands::report::Report;
-use crate::deployment::judge::Doubt;
+use crate::judge::Doubt;
 use crate::tables::horizon::Horizon;
 use crate::text::Text;
 
