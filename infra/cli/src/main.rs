@@ -10,6 +10,7 @@ mod failure;
 mod invocations;
 mod judge;
 mod layout;
+mod monitoring;
 mod progress;
 mod rules;
 mod shell;

@@ -8,8 +8,6 @@ pub(crate) mod connections;
 mod denied_topics;
 pub(crate) mod discovery;
 pub(crate) mod facts;
-pub(crate) mod logs;
-pub(crate) mod metrics;
 pub(crate) mod queue;
 mod schedules;
 pub(crate) mod scope;

@@ -16,11 +16,11 @@ use crate::commands::{repair, status};
 use crate::deployment::channels::{self, Channel};
 use crate::deployment::connections::Connections;
 use crate::deployment::discovery;
-use crate::deployment::metrics::Metrics;
 use crate::deployment::scope::Scope;
 use crate::deployment::senders::Senders;
 use crate::deployment::system::System;
 use crate::failure::Failure;
+use crate::monitoring::metrics::Metrics;
 use crate::progress::{self, Progress};
 use crate::text::Text;
 

@@ -9,7 +9,7 @@ use super::concern::Concern;
 use super::figures::{Consumer, MissingQueue, Outbox, Status};
 use crate::commands::repair::resume;
 use crate::commands::report::Report;
-use crate::deployment::metrics::RATE_MINUTES;
+use crate::monitoring::metrics::RATE_MINUTES;
 use crate::shell::{Command, Options, Suggest};
 use crate::text::Text;
 use crate::wording::{self, at_least, count};

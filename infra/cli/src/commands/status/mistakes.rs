@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::concern::Concern;
 use crate::aws::Aws;
-use crate::deployment::logs;
-use crate::deployment::metrics::{Metric, Metrics};
 use crate::deployment::system::{Function, System};
+use crate::monitoring::logs;
+use crate::monitoring::metrics::{Metric, Metrics};
 use crate::shell::Command;
 
 /// One kind of mistake of one function.

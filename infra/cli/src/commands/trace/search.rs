@@ -7,9 +7,9 @@ use oncebox::operations::{Quarantine, Summary, event_time};
 
 use crate::aws::Aws;
 use crate::aws::gaps::Weight;
-use crate::deployment::logs::{self, FailedAttempt};
 use crate::deployment::system::System;
 use crate::failure::Failure;
+use crate::monitoring::logs::{self, FailedAttempt};
 use crate::progress;
 use crate::shell::Suggest;
 use crate::tables::cases;

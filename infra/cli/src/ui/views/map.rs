@@ -10,9 +10,9 @@ use crate::commands::status::concerns::{Health, QUARANTINE};
 use crate::commands::status::figures::{Consumer, Outbox};
 use crate::commands::status::timers::Figures;
 use crate::deployment::channels::Channel;
-use crate::deployment::metrics::{Metric, Metrics, RATE_MINUTES};
 use crate::deployment::queue;
 use crate::deployment::system::{Setting, System};
+use crate::monitoring::metrics::{Metric, Metrics, RATE_MINUTES};
 use crate::wording::{self, at_least, count};
 
 /// One look at the system.

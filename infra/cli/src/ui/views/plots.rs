@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::parts::{Tone, amount, axis_end, millis, percent};
-use crate::deployment::metrics::{MINUTES, Metric, Metrics, Series};
+use crate::monitoring::metrics::{MINUTES, Metric, Metrics, Series};
 
 /// The minutes of the closer view.
 const CLOSE_UP: usize = 10;

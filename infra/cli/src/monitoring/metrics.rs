@@ -6,10 +6,10 @@ use aws_sdk_cloudwatch::primitives::DateTime;
 use aws_sdk_cloudwatch::types::{self, Dimension, MetricDataQuery, MetricStat, StatusCode};
 use oncebox::outbox::{Destination, Routes};
 
-use super::queue;
-use super::system::{Function, Setting, System};
 use crate::aws::Aws;
 use crate::aws::address::Address;
+use crate::deployment::queue;
+use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
 use crate::text::text;
 

@@ -9,8 +9,8 @@ use oncebox::quarantine::Reason;
 use serde::Deserialize;
 use tokio::sync::Mutex;
 
-use super::system::{Function, Setting};
 use crate::aws::Aws;
+use crate::deployment::system::{Function, Setting};
 use crate::failure::Failure;
 use crate::text::text;
 use crate::wording;
