@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::doctor::Doctor;
-use crate::deployment::alarms::{Alarm, AlarmTopic};
+use crate::deployment::facts::alarms::{Alarm, AlarmTopic};
 use crate::deployment::queue;
 use crate::shell::Command;
 use crate::text::Text;

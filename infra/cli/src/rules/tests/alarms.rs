@@ -1,6 +1,6 @@
 use super::system::{ALARMS, function};
 use super::{checks, good, run};
-use crate::deployment::alarms::{Alarm, AlarmTopic};
+use crate::deployment::facts::alarms::{Alarm, AlarmTopic};
 
 #[test]
 fn guards_that_are_switched_off_are_found_in_every_spelling() {

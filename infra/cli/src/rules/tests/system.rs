@@ -7,13 +7,13 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::deployment::alarms::{Alarm, AlarmTopic};
+use crate::deployment::facts::alarms::{Alarm, AlarmTopic};
+use crate::deployment::facts::topics::{DEFAULT_TOPIC_BYTES, Topic};
 use crate::deployment::facts::{Facts, Key, Table};
 use crate::deployment::queue::Queue;
 use crate::deployment::senders::Senders;
 use crate::deployment::subscriptions::{Subscription, Subscriptions};
 use crate::deployment::system::{Function, Mapping, System};
-use crate::deployment::topics::{DEFAULT_TOPIC_BYTES, Topic};
 
 const STREAM: &str = "arn:aws:dynamodb:r:1:table/outbox/stream/2026";
 pub(super) const ALARMS: &str = "arn:aws:sns:r:1:alarms";

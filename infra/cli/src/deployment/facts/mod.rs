@@ -1,3 +1,13 @@
+//! Gathers all that the rules check, so that they need no request of their own.
+//!
+//! Each file here reads one kind of fact that the rest of the model does without.
+
+pub(crate) mod alarms;
+mod denied_topics;
+mod schedules;
+mod silence;
+pub(crate) mod topics;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use aws_sdk_dynamodb::operation::describe_table::DescribeTableError;
@@ -5,16 +15,15 @@ use aws_sdk_dynamodb::types::{KeySchemaElement, ScalarAttributeType, TableDescri
 use futures::stream::{self, StreamExt, TryStreamExt};
 use serde_json::Value;
 
-use super::alarms::{self, Alarm, AlarmTopic};
+use self::alarms::{Alarm, AlarmTopic};
+use self::schedules::scheduled;
+use self::silence::without_logs;
+use self::topics::Topic;
 use super::connections::{Broken, Connections};
-use super::denied_topics;
 use super::queue::Queue;
-use super::schedules::scheduled;
 use super::senders::Senders;
-use super::silence::without_logs;
 use super::subscriptions::Subscriptions;
 use super::system::{CONCURRENT_REQUESTS, Function, Setting, System};
-use super::topics::{self, Topic};
 use crate::aws::Aws;
 use crate::aws::address::Address;
 use crate::failure::Failure;

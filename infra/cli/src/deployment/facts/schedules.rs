@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use aws_sdk_eventbridge::types::RuleState;
 use aws_sdk_scheduler::types::ScheduleState;
 
-use super::system::{Function, Setting, System, split_qualifier};
 use crate::aws::Aws;
+use crate::deployment::system::{Function, Setting, System, split_qualifier};
 use crate::failure::Failure;
 
 /// Returns the names of the functions that have an enabled schedule.

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use aws_sdk_cloudwatch::types::Dimension;
 use aws_sdk_sns::operation::get_topic_attributes::GetTopicAttributesError;
 
-use super::system::System;
 use super::topics::confirmed_subscriptions;
 use crate::aws::Aws;
 use crate::aws::address::Address;
+use crate::deployment::system::System;
 use crate::failure::Failure;
 
 /// A metric that an alarm watches, and the value of one of its dimensions.

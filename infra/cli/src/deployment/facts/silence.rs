@@ -9,8 +9,8 @@ use aws_sdk_cloudwatch::primitives::DateTime;
 use aws_sdk_cloudwatch::types::{Dimension, Metric, MetricDataQuery, MetricStat};
 use aws_sdk_cloudwatchlogs::operation::filter_log_events::FilterLogEventsError;
 
-use super::system::{Function, System};
 use crate::aws::Aws;
+use crate::deployment::system::{Function, System};
 use crate::failure::Failure;
 
 /// Invocations count if they are at most this old.

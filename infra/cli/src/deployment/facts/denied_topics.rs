@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::queue::Queue;
-use super::subscriptions::subscribed_topics;
-use super::system::System;
 use crate::aws::Aws;
 use crate::aws::policy::allows;
+use crate::deployment::queue::Queue;
+use crate::deployment::subscriptions::subscribed_topics;
+use crate::deployment::system::System;
 use crate::failure::Failure;
 
 /// Returns the ARNs of each queue and of a topic of this account that it is subscribed to, but that its policy does not admit.

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use aws_sdk_eventbridge::types::RuleState;
 use oncebox::outbox::Destination;
 
-use super::subscriptions::Subscriptions;
-use super::system::{Setting, System};
 use crate::aws::Aws;
 use crate::aws::address::Address;
+use crate::deployment::subscriptions::Subscriptions;
+use crate::deployment::system::{Setting, System};
 use crate::failure::Failure;
 
 /// SNS returns `MaximumMessageSize` only if it was set. Source: `GetTopicAttributes` in the SNS API reference.
