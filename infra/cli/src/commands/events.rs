@@ -8,7 +8,7 @@ use crate::aws::Aws;
 use crate::deployment::system::{DAY_MILLIS, KEEP_EVENTS};
 use crate::failure::Failure;
 use crate::shell::Options;
-use crate::tables::horizon::Horizon;
+use crate::tables::outbox_retention::OutboxRetention;
 use crate::text::text;
 use crate::wording;
 
@@ -45,12 +45,12 @@ impl Events {
 
     /// If the period reaches back beyond the kept days, returns when these begin, in epoch milliseconds, and the gap.
     /// Older rows stay selected, because DynamoDB takes days to delete them.
-    pub(crate) fn expired(&self, aws: &Aws, horizon: &Horizon) -> Option<(i64, String)> {
-        let kept_from = aws.database.now().as_millisecond() - i64::from(horizon.days()) * DAY_MILLIS;
+    pub(crate) fn expired(&self, aws: &Aws, retention: &OutboxRetention) -> Option<(i64, String)> {
+        let kept_from = aws.database.now().as_millisecond() - i64::from(retention.days()) * DAY_MILLIS;
         self.from.or(self.until).filter(|earliest| earliest.as_millisecond() < kept_from)?;
         let gap = format!(
             "the outbox {}, so those before {} UTC can be gone; check that period in your own data",
-            horizon.keeps(),
+            retention.keeps(),
             wording::time(kept_from)
         );
         Some((kept_from, gap))

@@ -5,10 +5,10 @@ use aws_sdk_lambda::types::{EventSourceMappingConfiguration, FunctionConfigurati
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::connections::Connections;
+use super::other_services;
 use super::scope::Scope;
 use super::stages::Stages;
 use super::system::{CONCURRENT_REQUESTS, Function, Mapping, Setting, System, filter_patterns, split_qualifier};
-use super::unselected;
 use crate::aws::Aws;
 use crate::aws::gaps::Weight;
 use crate::failure::Failure;
@@ -28,7 +28,7 @@ pub(crate) async fn find(aws: &Aws, scope: &Scope) -> Result<System, Failure> {
     functions.sort_by(|one, other| one.name.cmp(&other.name));
     functions.dedup_by(|one, other| one.name == other.name);
     if !functions.is_empty() {
-        let unselected = unselected::remember((!scope.names_functions()).then_some(&all), &mappings);
+        let unselected = other_services::remember((!scope.names_functions()).then_some(&all), &mappings);
         let system = System { functions, scope: scope.arguments(), mixed: None, selection: scope.clone(), unselected };
         Ok(System { mixed: note_other_systems(aws, &system).await, ..system })
     } else if aws.gaps.has(Weight::Doubt) {
@@ -84,7 +84,7 @@ async fn note_other_systems(aws: &Aws, system: &System) -> Option<String> {
 
 async fn configurations(aws: &Aws, scope: &Scope) -> Result<Vec<FunctionConfiguration>, Failure> {
     if !scope.names_functions() {
-        return unselected::list(aws).await;
+        return other_services::list(aws).await;
     }
     let mut names = Vec::from_iter(scope.function.iter().map(|name| (name.clone(), None)));
     for stack in &scope.stack {

@@ -5,5 +5,5 @@
 pub(crate) mod answer;
 pub(crate) mod crash;
 pub(crate) mod dry_run;
-pub(crate) mod handlers;
+pub(crate) mod handled_types;
 pub(crate) mod invoker;

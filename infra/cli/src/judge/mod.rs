@@ -31,7 +31,7 @@ use crate::failure::Failure;
 use crate::invocations::answer::{Answer, Verdict};
 use crate::invocations::dry_run;
 use crate::invocations::invoker::Invoker;
-use crate::tables::occupied::Partitions;
+use crate::tables::existing_keys::Partitions;
 use crate::text::text;
 
 pub(crate) struct Judge<'a> {

@@ -17,10 +17,10 @@ use crate::deployment::system::{CONCURRENT_REQUESTS, Function, Setting, System};
 use crate::failure::Failure;
 use crate::invocations::answer::Verdict;
 use crate::invocations::dry_run;
-use crate::invocations::handlers::{self, Handlers};
+use crate::invocations::handled_types::{self, Handlers};
 use crate::invocations::invoker::Invoker;
 use crate::tables::audit;
-use crate::tables::occupied::{self, Partitions};
+use crate::tables::existing_keys::{self, Partitions};
 
 pub(super) struct FormerHandlers<'a> {
     aws: &'a Aws,
@@ -120,8 +120,8 @@ impl<'a> FormerHandlers<'a> {
         kept_types: &[String],
     ) -> Result<Vec<&'e StoredEvent>, Failure> {
         let keys = Vec::from_iter(events.iter().filter_map(|event| event.key.clone()));
-        let (owner, in_inbox) = (other.owner(), occupied::in_inbox(self.aws, other, &keys).await);
-        let in_calls = occupied::in_pending_calls(self.aws, other, &keys).await;
+        let (owner, in_inbox) = (other.owner(), existing_keys::in_inbox(self.aws, other, &keys).await);
+        let in_calls = existing_keys::in_pending_calls(self.aws, other, &keys).await;
         let is_handled = async |event: &&StoredEvent| -> Result<bool, Failure> {
             let Some(key) = &event.key else { return Ok(false) };
             if in_inbox.contains(&key)
@@ -152,7 +152,7 @@ impl<'a> FormerHandlers<'a> {
         if let Some(known) = listings.get(&other.name) {
             return known.clone();
         }
-        let listing = match handlers::list(self.aws, self.invoker, other).await {
+        let listing = match handled_types::list(self.aws, self.invoker, other).await {
             Ok(handlers) => handlers.map_or(Listing::Unsupported, Listing::Of),
             Err(failure) => Listing::Failed(failure.to_string()),
         };

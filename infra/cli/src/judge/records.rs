@@ -10,7 +10,7 @@ use crate::deployment::system::{Function, Setting};
 use crate::failure::Failure;
 use crate::invocations::answer::{Answer, Verdict};
 use crate::tables::audit;
-use crate::tables::occupied::Partitions;
+use crate::tables::existing_keys::Partitions;
 use crate::text::text;
 
 #[derive(Debug, Default)]

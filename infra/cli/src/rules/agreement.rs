@@ -13,7 +13,7 @@ use crate::aws::Aws;
 use crate::deployment::senders::Senders;
 use crate::deployment::subscriptions::{Subscription, Subscriptions};
 use crate::deployment::system::{Function, Setting, System};
-use crate::invocations::handlers::{self, Handlers};
+use crate::invocations::handled_types::{self, Handlers};
 
 /// A finding that a correct deployment can also pass through.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -42,7 +42,7 @@ pub(crate) async fn disagreements(
     senders: &Senders,
 ) -> Vec<Warning> {
     let all: Vec<&Subscription> = subscriptions.all.iter().chain(&senders.subscriptions).collect();
-    let answers = handlers::read(aws, system, &all).await;
+    let answers = handled_types::read(aws, system, &all).await;
 
     let mut warnings = Vec::new();
     for consumer in system.consumers() {

@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use oncebox::dynamodb::{Item, StoreError};
 
-use super::filter::Filter;
 use super::reader::Reader;
+use super::scan_filter::Filter;
 use crate::aws::Aws;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

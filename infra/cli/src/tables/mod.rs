@@ -3,12 +3,12 @@
 //! Every scan and query goes through [`reader`], which paces and retries its pages.
 
 pub(crate) mod audit;
-pub(crate) mod cases;
 pub(crate) mod entity;
-pub(crate) mod filter;
-pub(crate) mod horizon;
-pub(crate) mod kept;
-pub(crate) mod occupied;
+pub(crate) mod existing_keys;
+pub(crate) mod kept_events;
 pub(crate) mod outbox;
+pub(crate) mod outbox_retention;
+pub(crate) mod quarantined;
 pub(crate) mod reader;
+pub(crate) mod scan_filter;
 pub(crate) mod timers;

@@ -12,7 +12,7 @@ impl Print for Comparison {
             Some(kept) => format!("{period} is selected, but the outbox keeps only the events since {kept} UTC."),
             None => format!("{period}."),
         });
-        self.kept.iter().for_each(|horizon| screen.line(horizon.describe()));
+        self.kept.iter().for_each(|retention| screen.line(retention.describe()));
         if self.omits_last_minute {
             screen.line("The last minute is left out, because its events can be on their way; --until changes this.");
         }

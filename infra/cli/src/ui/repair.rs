@@ -16,7 +16,7 @@ use crate::commands::quarantine::targets::Targets;
 use crate::commands::quarantine::{final_discard, selection};
 use crate::deployment::system::System;
 use crate::failure::Failure;
-use crate::tables::cases::Case;
+use crate::tables::quarantined::Case;
 use crate::text::Text;
 
 /// The page has asked before it sent the form.

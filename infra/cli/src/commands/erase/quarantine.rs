@@ -20,8 +20,8 @@ use crate::failure::Failure;
 use crate::invocations::dry_run::{self, Identity};
 use crate::shell::{Suggest, quoted};
 use crate::tables::audit;
-use crate::tables::cases;
 use crate::tables::entity::{Entity, split, text};
+use crate::tables::quarantined;
 use crate::tables::reader::Reader;
 use crate::text::{Text, text};
 use crate::wording::count;
@@ -80,7 +80,7 @@ impl Eraser<'_> {
         let message = &entry.message;
         let payload = Payload {
             place: format!("quarantine of {}", message.owner),
-            id: cases::id(system, &summary),
+            id: quarantined::id(system, &summary),
             event_type: message.event_type.clone(),
             ..Payload::default()
         };

@@ -21,7 +21,7 @@ use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::shell::{Options, Suggest};
 use crate::tables::audit;
-use crate::tables::cases::Case;
+use crate::tables::quarantined::Case;
 use crate::text::text;
 use crate::wording::{DISCARD_COVERS_ALL, count};
 

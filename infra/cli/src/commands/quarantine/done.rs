@@ -6,7 +6,7 @@ use serde::{Serialize, Serializer};
 
 use crate::commands::operator::Operator;
 use crate::commands::report::Report;
-use crate::tables::cases::Case;
+use crate::tables::quarantined::Case;
 use crate::text::{Text, text};
 use crate::wording::count;
 

@@ -20,7 +20,7 @@ use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::shell::Suggest;
 use crate::tables::audit;
-use crate::tables::cases;
+use crate::tables::quarantined;
 use crate::text::{Text, text};
 use crate::wording::count;
 
@@ -97,7 +97,7 @@ pub(crate) async fn edit(
 
 /// Returns the table and the summary of the only message that the arguments name.
 async fn find_one(aws: &Aws, system: &System, arguments: &Edit) -> Result<(String, Summary), Failure> {
-    let found = cases::find(aws, system, &arguments.event, arguments.consumer.as_deref()).await?;
+    let found = quarantined::find(aws, system, &arguments.event, arguments.consumer.as_deref()).await?;
     match found.as_slice() {
         [] => Err(not_in_quarantine(system, &arguments.event)),
         [one] => Ok(one.clone()),

@@ -16,7 +16,7 @@ use crate::deployment::system::CONCURRENT_REQUESTS;
 use crate::failure::Failure;
 use crate::progress;
 use crate::shell::Options;
-use crate::tables::cases::Case;
+use crate::tables::quarantined::Case;
 
 /// Selects messages in quarantine. The page has the same parameters, where an empty one selects messages without a value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args, Deserialize)]

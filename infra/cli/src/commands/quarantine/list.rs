@@ -14,7 +14,7 @@ use crate::commands::report::Report;
 use crate::deployment::system::{Function, System};
 use crate::failure::Failure;
 use crate::shell::{Options, Suggest};
-use crate::tables::cases::{self, Case};
+use crate::tables::quarantined::{self, Case};
 use crate::tables::reader::Reader;
 use crate::text::{Text, text};
 use crate::wording::count;
@@ -92,7 +92,7 @@ pub(crate) async fn list(
         let mut reader = if reads_table {
             Reader::scan(aws, &table).showing("messages in quarantine")
         } else {
-            cases::reader(aws, &table, filter.consumer.as_deref(), max_rows)
+            quarantined::reader(aws, &table, filter.consumer.as_deref(), max_rows)
         };
         while let Some(rows) = reader.next().await? {
             for entry in select(&quarantine, filter, rows).await? {

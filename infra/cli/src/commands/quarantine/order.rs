@@ -16,7 +16,7 @@ use crate::aws::Aws;
 use crate::deployment::system::CONCURRENT_REQUESTS;
 use crate::failure::Failure;
 use crate::progress;
-use crate::tables::cases::Case;
+use crate::tables::quarantined::Case;
 
 /// What the event in a message says about its place.
 struct Place {

@@ -10,7 +10,7 @@ use tokio::time::{Interval, MissedTickBehavior};
 use super::done::{Done, Outcome};
 use crate::failure::Failure;
 use crate::progress::{self, Interruption};
-use crate::tables::cases::Case;
+use crate::tables::quarantined::Case;
 
 /// Messages that are sent at the same time.
 pub(super) const CONCURRENT_ACTIONS: usize = 8;

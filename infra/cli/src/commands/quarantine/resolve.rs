@@ -20,7 +20,7 @@ use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::shell::Suggest;
 use crate::tables::audit;
-use crate::tables::cases;
+use crate::tables::quarantined;
 use crate::text::text;
 use crate::wording::NEVER_IF_PENDING;
 
@@ -120,7 +120,7 @@ pub(crate) async fn resolve(
 async fn find_call(aws: &Aws, system: &System, arguments: &Resolve) -> Result<CallToResolve, Failure> {
     let (event, mut keys) = (&arguments.event, BTreeSet::new());
     let (mut entries, mut found) = (Vec::new(), None);
-    for (table, summary) in cases::find(aws, system, event, arguments.consumer.as_deref()).await? {
+    for (table, summary) in quarantined::find(aws, system, event, arguments.consumer.as_deref()).await? {
         let quarantine = Quarantine::new(aws.database.clone(), table.as_str());
         let Some(entry) = quarantine.load(&summary.key).await? else { continue };
         let Some(call) = pending_call(aws, system, &entry.message).await? else { continue };

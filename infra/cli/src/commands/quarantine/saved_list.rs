@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::aws::Aws;
 use crate::failure::Failure;
-use crate::tables::cases::Case;
+use crate::tables::quarantined::Case;
 use crate::text::text;
 
 const LIST_PREFIX: &str = "list-";

@@ -12,7 +12,7 @@ use crate::aws::Aws;
 use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::progress::{self, Interruption};
-use crate::tables::cases::{self, Case};
+use crate::tables::quarantined::{self, Case};
 use crate::text::text;
 
 /// Saves the messages at these positions of a list as a new list, and returns its name.
@@ -48,7 +48,7 @@ pub(crate) fn check_one_reason(target: &str) -> Result<(), Failure> {
 
 /// Refuses an id that names several messages, where the page has shown one.
 pub(crate) async fn check_one_message(aws: &Aws, system: &System, target: &str, consumer: &str) -> Result<(), Failure> {
-    if !saved_list::is_list(target) && cases::find(aws, system, target, Some(consumer)).await?.len() > 1 {
+    if !saved_list::is_list(target) && quarantined::find(aws, system, target, Some(consumer)).await?.len() > 1 {
         return Err(Failure::Usage("several messages have this id; select yours in the list of the quarantine".into()));
     }
     Ok(())

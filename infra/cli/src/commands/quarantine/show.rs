@@ -14,8 +14,8 @@ use crate::failure::Failure;
 use crate::shell::{Options, Suggest};
 use crate::tables::audit;
 use crate::tables::audit::Action;
-use crate::tables::cases;
-use crate::tables::cases::Case;
+use crate::tables::quarantined;
+use crate::tables::quarantined::Case;
 use crate::text::text;
 use crate::wording::count;
 
@@ -81,7 +81,7 @@ pub(crate) async fn show(
 /// Returns at least one message.
 async fn find(aws: &Aws, system: &System, target: &str, consumer: Option<&str>) -> Result<Vec<Case>, Failure> {
     if !saved_list::is_list(target) {
-        let found = cases::find(aws, system, target, consumer).await?;
+        let found = quarantined::find(aws, system, target, consumer).await?;
         let found = Vec::from_iter(found.iter().map(|(table, summary)| Case::new(system, table, summary)));
         return if found.is_empty() { Err(not_in_quarantine(system, target)) } else { Ok(found) };
     }

@@ -13,7 +13,7 @@ use crate::commands::operator::Writing;
 use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::shell::{Command, Options, Suggest};
-use crate::tables::cases::{self, Case};
+use crate::tables::quarantined::{self, Case};
 use crate::text::{Text, text};
 use crate::wording::count;
 
@@ -86,7 +86,7 @@ impl Selected {
         let (lists, ids): (Vec<&str>, Vec<&str>) =
             targets.targets.iter().map(String::as_str).partition(|target| saved_list::is_list(target));
         selected.lists = lists.into_iter().map(str::to_owned).collect();
-        let found = cases::find_each(aws, system, &ids, targets.consumer.as_deref()).await?;
+        let found = quarantined::find_each(aws, system, &ids, targets.consumer.as_deref()).await?;
         for (id, messages) in ids.into_iter().zip(found) {
             if messages.is_empty() {
                 selected.missing.push(id.to_owned());

@@ -7,7 +7,7 @@ use serde::{Serialize, Serializer};
 use crate::commands::repair::Conditional;
 use crate::commands::report::Report;
 use crate::judge::Doubt;
-use crate::tables::horizon::Horizon;
+use crate::tables::outbox_retention::OutboxRetention;
 use crate::text::Text;
 
 #[derive(Debug, Default, Serialize)]
@@ -22,7 +22,7 @@ pub(crate) struct Comparison {
     /// The tables that were compared.
     pub(crate) outboxes: Vec<String>,
     /// How far back each of them reaches.
-    pub(crate) kept: Vec<Horizon>,
+    pub(crate) kept: Vec<OutboxRetention>,
     pub(crate) written: usize,
     pub(crate) published: usize,
     pub(crate) consumers: BTreeMap<String, Counts>,

@@ -25,8 +25,8 @@ use crate::deployment::system::{Function, System};
 use crate::failure::Failure;
 use crate::invocations::invoker::Invoker;
 use crate::judge::Judge;
-use crate::tables::horizon::Horizon;
-use crate::tables::kept::KeptEvents;
+use crate::tables::kept_events::KeptEvents;
+use crate::tables::outbox_retention::OutboxRetention;
 use crate::wording::count;
 
 /// How long an event can be on its way.
@@ -82,7 +82,7 @@ pub(crate) async fn run(aws: &Aws, system: &System, events: &Events, limit: usiz
 
     for outbox in connections.kept() {
         match reading.compare(outbox, &mut tally).await {
-            Ok(horizon) => note_compared(aws, events, outbox, horizon, &mut tally.comparison),
+            Ok(retention) => note_compared(aws, events, outbox, retention, &mut tally.comparison),
             Err(failure) if outbox.is_selected => return Err(failure),
             Err(failure) => tally.comparison.left_out.extend(outbox.note_failure(&aws.gaps, failure)),
         }
@@ -92,22 +92,22 @@ pub(crate) async fn run(aws: &Aws, system: &System, events: &Events, limit: usiz
 }
 
 /// Lists an outbox as compared, and notes if it does not keep the whole period.
-fn note_compared(aws: &Aws, events: &Events, outbox: &Outbox, horizon: Horizon, comparison: &mut Comparison) {
+fn note_compared(aws: &Aws, events: &Events, outbox: &Outbox, retention: OutboxRetention, comparison: &mut Comparison) {
     comparison.outboxes.push(outbox.table.clone());
-    if let Some((kept_from, gap)) = events.expired(aws, &horizon) {
+    if let Some((kept_from, gap)) = events.expired(aws, &retention) {
         if outbox.is_selected {
             comparison.kept_from = comparison.kept_from.max(Some(kept_from));
             aws.gaps.add(gap);
         } else {
-            let (table, keeps) = (&outbox.table, horizon.keeps());
+            let (table, keeps) = (&outbox.table, retention.keeps());
             comparison.left_out.push(format!("the outbox {table} {keeps}, so earlier ones were not compared"));
         }
     }
-    comparison.kept.push(horizon);
+    comparison.kept.push(retention);
 }
 
 impl<'a> Reading<'a> {
-    async fn compare(&mut self, outbox: &'a Outbox, tally: &mut Tally<'a>) -> Result<Horizon, Failure> {
+    async fn compare(&mut self, outbox: &'a Outbox, tally: &mut Tally<'a>) -> Result<OutboxRetention, Failure> {
         let Self { aws, system, connections, invoker, judge, read, compared, seen } = self;
         let consumers =
             Vec::from_iter(system.consumers().filter(|consumer| connections.is_judged_at(outbox, consumer)));
@@ -142,7 +142,7 @@ impl<'a> Reading<'a> {
         if kept.has_read_event() {
             *seen = (*seen).max(Seen::Unselected);
         }
-        Ok(Horizon::new(outbox, kept.ages))
+        Ok(OutboxRetention::new(outbox, kept.ages))
     }
 
     /// Says why nothing was compared, if that can hide a loss.

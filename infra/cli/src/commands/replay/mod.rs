@@ -27,7 +27,7 @@ use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::shell::{Command, Options, Suggest};
 use crate::tables::audit::{self, Action};
-use crate::tables::horizon::Horizon;
+use crate::tables::outbox_retention::OutboxRetention;
 use crate::text::{Text, text};
 use crate::wording::count;
 
@@ -68,7 +68,7 @@ pub(crate) struct Replayed {
     /// The table that is read.
     pub(crate) outbox: String,
     /// How far back it reaches.
-    pub(crate) kept: Horizon,
+    pub(crate) kept: OutboxRetention,
     pub(crate) only_missing: bool,
     /// Selected events that were published before, and that the replay sends.
     pub(crate) events: usize,

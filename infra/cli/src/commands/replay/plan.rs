@@ -23,9 +23,9 @@ use crate::failure::Failure;
 use crate::invocations::invoker::Invoker;
 use crate::judge::{Judge, Judgement, State};
 use crate::progress::{self, Interruption};
-use crate::tables::horizon::Horizon;
-use crate::tables::kept::{KeptEvents, OrderedPages};
+use crate::tables::kept_events::{KeptEvents, OrderedPages};
 use crate::tables::outbox::id_of;
+use crate::tables::outbox_retention::OutboxRetention;
 use crate::text::text;
 use crate::wording::count;
 
@@ -128,7 +128,7 @@ impl<'a> Plan<'a> {
         let describe = |(reason, events)| format!("{} will not be sent, because {reason}", count(events, "event"));
         replayed.left_out.extend(withheld.into_iter().map(describe));
         replayed.refused = refused;
-        replayed.kept = Horizon::new(outbox, kept.ages);
+        replayed.kept = OutboxRetention::new(outbox, kept.ages);
         replayed.before_replay = repair::cautions(self.aws, self.system, connections, affected.into_values()).await;
         Ok(())
     }

@@ -10,8 +10,8 @@ use super::losses::Producers;
 use crate::aws::Aws;
 use crate::deployment::system::{Function, Setting};
 use crate::failure::Failure;
-use crate::tables::filter::Filter;
 use crate::tables::reader::Reader;
+use crate::tables::scan_filter::Filter;
 
 /// The end of the latest span that the writer of a row knew, in epoch milliseconds.
 const MARK: &str = "oncebox_restore";

@@ -23,8 +23,8 @@ use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
 use crate::invocations::dry_run;
 use crate::tables::entity::text;
-use crate::tables::kept::KeptEvents;
-use crate::tables::occupied;
+use crate::tables::existing_keys;
+use crate::tables::kept_events::KeptEvents;
 use crate::tables::reader::Reader;
 use crate::text::text;
 
@@ -128,7 +128,7 @@ impl<'a> Search<'a> {
             let keys =
                 events.iter().zip(&refused).filter_map(|(event, &is_refused)| event.key.clone().filter(|_| is_refused));
             let keys = Vec::from_iter(keys);
-            let applied = occupied::applied(self.aws, function, &keys).await?;
+            let applied = existing_keys::applied(self.aws, function, &keys).await?;
 
             let has_row = |event: &StoredEvent| event.key.as_ref().is_some_and(|key| applied.contains(key));
             let received = events.iter().zip(refused).filter(|(event, is_refused)| !is_refused || has_row(event));

@@ -8,7 +8,7 @@ use super::figures::MAX_COUNTED;
 use crate::aws::Aws;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, System};
 use crate::failure::Failure;
-use crate::tables::cases;
+use crate::tables::quarantined;
 
 /// Messages of each owner that are counted in a quarantine that is too large to scan.
 const MAX_OF_OWNER: usize = 200;
@@ -43,7 +43,7 @@ pub(super) async fn read(aws: &Aws, system: &System) -> Result<Counted, Failure>
 
 async fn count(aws: &Aws, system: &System, owner: Option<&str>, max_rows: usize) -> Result<Counted, Failure> {
     let mut counted = Counted::default();
-    let read = cases::read(aws, system, owner, max_rows, |_, entry| {
+    let read = quarantined::read(aws, system, owner, max_rows, |_, entry| {
         let reason = entry.reason.map(|reason| reason.to_string()).unwrap_or_default();
         *counted.messages.entry(entry.owner).or_default().entry(reason).or_default() += 1;
     });

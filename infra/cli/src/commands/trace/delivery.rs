@@ -24,8 +24,8 @@ use crate::invocations::answer::Verdict;
 use crate::judge::{Doubt, Judge, Judgement, State};
 use crate::monitoring::logs::{self, FailedAttempt, Fate, LAST_RETRY_MILLIS};
 use crate::shell::Suggest;
-use crate::tables::kept::KeptEvents;
-use crate::tables::occupied;
+use crate::tables::existing_keys;
+use crate::tables::kept_events::KeptEvents;
 use crate::tables::outbox::Row;
 use crate::text::{Text, text};
 use crate::wording::{self, count};
@@ -336,7 +336,7 @@ impl Delivery<'_> {
         let source = self.lead.key.as_deref().and_then(|key| key.split_once('#')).map(|(source, _)| source);
         let mut keys = self.connections.publishing.event_keys(&last.event_id);
         keys.extend(source.map(|source| event_key(source, &last.event_id)).filter(|key| !keys.contains(key)));
-        let applied = self.aws.gaps.note(occupied::applied(self.aws, self.consumer, &keys).await)?;
+        let applied = self.aws.gaps.note(existing_keys::applied(self.aws, self.consumer, &keys).await)?;
         (applied.is_empty() && !self.precedes(&last.event_id).await).then_some(last.event_id)
     }
 

@@ -37,7 +37,7 @@ use crate::judge::Judge;
 use crate::progress;
 use crate::rules::{self, Warning};
 use crate::shell::{Suggest, quoted};
-use crate::tables::occupied::Partitions;
+use crate::tables::existing_keys::Partitions;
 use crate::tables::outbox::Search;
 use crate::text::{Text, text};
 use crate::wording::count;

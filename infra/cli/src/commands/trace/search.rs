@@ -12,8 +12,8 @@ use crate::failure::Failure;
 use crate::monitoring::logs::{self, FailedAttempt};
 use crate::progress;
 use crate::shell::Suggest;
-use crate::tables::cases;
 use crate::tables::outbox::{MAX_ROWS, MAX_SCANNED, Row, cause_of, id_of};
+use crate::tables::quarantined;
 
 /// What is known about an event before its consumers are asked.
 #[derive(Debug, Default)]
@@ -58,7 +58,7 @@ impl Lead {
         Self {
             id: entry.event_key.as_deref().map_or(&*entry.message_id, id_in).to_owned(),
             key: entry.event_key.clone(),
-            target: cases::id(system, &entry),
+            target: quarantined::id(system, &entry),
             event_type: entry.event_type.clone(),
             aggregate: entry.aggregate_id.clone(),
             quarantined: vec![entry],
@@ -129,7 +129,7 @@ async fn find_id(aws: &Aws, system: &System, id: &str, rows: Vec<Row>) -> Vec<Le
 
 async fn in_quarantine(aws: &Aws, system: &System, id: &str) -> Result<Vec<Lead>, Failure> {
     let (mut found, mut entries) = (0, Vec::new());
-    let read = cases::read(aws, system, None, MAX_SCANNED, |table, entry| {
+    let read = quarantined::read(aws, system, None, MAX_SCANNED, |table, entry| {
         if entry.aggregate_id == id || entry.event_key.as_deref().map(id_in) == Some(id) {
             found += 1;
             entries.extend((found <= MAX_ROWS).then(|| (table.to_owned(), entry)));

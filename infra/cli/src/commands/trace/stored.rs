@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::judge::is_in_restore_span;
 use crate::shell::{Suggest, quoted};
 use crate::tables::audit::{self, Action};
-use crate::tables::occupied::{self, Partitions};
+use crate::tables::existing_keys::{self, Partitions};
 use crate::text::{Text, text};
 
 /// How long after its record an edit can be stored.
@@ -42,8 +42,10 @@ impl Tables<'_> {
     /// Reads what is stored under the possible keys of the event.
     pub(super) async fn read(self, keys: &[String]) -> Stored {
         let Self { aws, function, partitions, .. } = self;
-        let (applied, called) =
-            futures::join!(occupied::in_inbox(aws, function, keys), occupied::in_pending_calls(aws, function, keys));
+        let (applied, called) = futures::join!(
+            existing_keys::in_inbox(aws, function, keys),
+            existing_keys::in_pending_calls(aws, function, keys)
+        );
         let (mut stored, mut is_read) = (Stored::default(), true);
         for key in keys {
             let earlier = std::mem::take(&mut stored.steps);

@@ -25,10 +25,10 @@ use oncebox::outbox::{Destination, Routes};
 use serde_json::Value;
 
 pub(crate) use self::broken::{Broken, IN_TEMPLATE};
+use super::other_services;
 use super::queue::Queue;
 use super::subscriptions::{Reach, Subscription, Subscriptions, other_rules, subscribed_topics};
 use super::system::{CONCURRENT_REQUESTS, Function, Setting, System};
-use super::unselected;
 use crate::aws::Aws;
 use crate::aws::address::Address;
 use crate::aws::gaps::Gaps;
@@ -147,7 +147,7 @@ impl Connections {
         let selected = system.values(Setting::OutboxTable).into_iter().map(|table| Outbox::new(system, table, true));
         let outboxes = Vec::from_iter(selected);
         let own = Subscriptions::of(aws, system, outboxes.iter().flat_map(Outbox::addresses).collect());
-        let (own, others) = futures::join!(own, unselected::functions(aws, system));
+        let (own, others) = futures::join!(own, other_services::functions(aws, system));
 
         let queues = queues.into_iter().map(|queue| (queue.arn.clone(), queue)).collect();
         let publishing = system.clone();

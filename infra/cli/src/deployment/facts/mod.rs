@@ -4,8 +4,8 @@
 
 pub(crate) mod alarms;
 mod denied_topics;
+mod empty_logs;
 mod schedules;
-mod silence;
 pub(crate) mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,8 +16,8 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use serde_json::Value;
 
 use self::alarms::{Alarm, AlarmTopic};
+use self::empty_logs::without_logs;
 use self::schedules::scheduled;
-use self::silence::without_logs;
 use self::topics::Topic;
 use super::connections::{Broken, Connections};
 use super::queue::Queue;

@@ -18,7 +18,7 @@ use oncebox::dynamodb::{Item, Page, StoreError};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::filter::Filter;
+use super::scan_filter::Filter;
 use crate::aws::Aws;
 use crate::progress::{self, RowCounter};
 use capacity::{Capacity, FULL_PAGE_ROWS};

@@ -8,7 +8,7 @@ use aws_sdk_dynamodb::types::{AttributeValue, ReturnConsumedCapacity};
 use aws_sdk_dynamodb::{Client, Config};
 use oncebox::dynamodb::{Item, Page, StoreError};
 
-use crate::tables::filter::{Expression, Filter};
+use crate::tables::scan_filter::{Expression, Filter};
 
 const THROTTLING_CODES: [&str; 3] =
     ["ProvisionedThroughputExceededException", "ThrottlingException", "RequestLimitExceeded"];

@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::invocations::crash::FunctionError;
 use crate::invocations::dry_run;
 use crate::invocations::invoker::Invoker;
-use crate::tables::cases::Case;
+use crate::tables::quarantined::Case;
 use crate::text::text;
 
 pub(super) struct Consumers<'a> {

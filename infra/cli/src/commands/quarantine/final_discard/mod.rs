@@ -31,7 +31,7 @@ use crate::failure::Failure;
 use crate::progress;
 use crate::shell::Command;
 use crate::tables::audit;
-use crate::tables::cases::Case;
+use crate::tables::quarantined::Case;
 use crate::text::{Text, text};
 use crate::wording::count;
 

@@ -8,7 +8,7 @@ use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
 use crate::shell::Suggest;
 use crate::tables::audit;
-use crate::tables::cases::Case;
+use crate::tables::quarantined::Case;
 use crate::tables::reader::Reader;
 use crate::text::text;
 

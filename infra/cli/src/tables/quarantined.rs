@@ -7,7 +7,7 @@ use oncebox::operations::{EntryKey, Quarantine, Summary};
 use oncebox::outbox::Destination;
 use serde::{Deserialize, Serialize};
 
-use super::occupied::Partitions;
+use super::existing_keys::Partitions;
 use super::reader::Reader;
 use crate::aws::Aws;
 use crate::aws::address::Address;

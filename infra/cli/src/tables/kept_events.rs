@@ -10,9 +10,9 @@ use oncebox::dynamodb::{Item, Page, StoreError};
 use oncebox::operations::{Selection, StoredEvent};
 use tokio::time::Instant;
 
-use super::filter::Filter;
-use super::horizon::Ages;
+use super::outbox_retention::Ages;
 use super::reader::Reader;
+use super::scan_filter::Filter;
 use crate::aws::Aws;
 use crate::failure::Failure;
 

@@ -18,7 +18,7 @@ pub(crate) struct Ages {
 }
 
 #[derive(Debug, Default, Serialize)]
-pub(crate) struct Horizon {
+pub(crate) struct OutboxRetention {
     outbox: String,
     /// Today's setting.
     keep_days: u32,
@@ -42,7 +42,7 @@ fn lifetime_days(row: &Item, event: &StoredEvent) -> Option<u32> {
     u32::try_from(millis.saturating_add(DAY_MILLIS / 2) / DAY_MILLIS).ok()
 }
 
-impl Horizon {
+impl OutboxRetention {
     pub(crate) fn new(outbox: &Outbox, ages: Ages) -> Self {
         Self { outbox: outbox.table.clone(), keep_days: outbox.keep_days, ages }
     }
