@@ -10,7 +10,7 @@ use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::prelude::*;
 
 use crate::fixture::{Does, Function, event_json};
-use crate::service::batch;
+use crate::wiring::service::batch;
 
 #[tokio::test(start_paused = true)]
 #[ignore = "the other tests start it as a process"]

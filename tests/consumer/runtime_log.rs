@@ -11,8 +11,8 @@ use oncebox_testing::{MemoryPublisher, MemoryStore, database};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
-use crate::entry::TABLES;
 use crate::fixture::handle;
+use crate::wiring::entry::TABLES;
 
 const FUNCTION: &str = "FUNCTION_UNDER_TEST";
 const TEST: &str = "runtime_log::the_log_has_the_stable_type_of_an_error";

@@ -17,7 +17,7 @@ use tracing::{Instrument, info_span};
 use tracing_subscriber::prelude::*;
 
 use crate::fixture::{Does, Payment, event_json};
-use crate::service::batch;
+use crate::wiring::service::batch;
 
 struct System {
     memory: MemoryStore,

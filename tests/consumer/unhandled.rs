@@ -9,9 +9,9 @@ use oncebox_tests::Capture;
 use serde_json::json;
 
 use crate::fixture::{Payment, RETRY_WINDOW, builder, given, handle, payments};
-use crate::service::ask;
 use crate::single_writes::Changed;
 use crate::system::{System, assert_permanent, event, key};
+use crate::wiring::service::ask;
 
 fn of_type(event_type: &str, id: u64) -> SqsMessage {
     SqsMessage::body(event(id).replace("Payment", event_type))

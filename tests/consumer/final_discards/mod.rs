@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use crate::fixture::Does::Pay;
 use crate::fixture::{Payment, event_json, handle};
-use crate::service::ask;
+use crate::wiring::service::ask;
 
 const HOUR: Duration = Duration::from_secs(3600);
 

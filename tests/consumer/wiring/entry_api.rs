@@ -9,7 +9,7 @@ use oncebox_tests::{Capture, WriteOnly};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::entry::{ACCOUNTS, Credited, OUTBOX, TABLES, parts, producer};
+use super::entry::{ACCOUNTS, Credited, OUTBOX, TABLES, parts, producer};
 
 #[derive(Deserialize)]
 struct Opening {

@@ -115,7 +115,7 @@ fn an_async_main_is_told_to_remove_its_attribute() {
     for (start, remedy) in [("main", "remove #[tokio::main]"), ("blocking", "INBOX_TABLE"), ("entered", "INBOX_TABLE")]
     {
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--ignored", "--nocapture", "--exact", "startup::function"]).env_clear();
+        command.args(["--ignored", "--nocapture", "--exact", "wiring::startup::function"]).env_clear();
         let settings = [("START", start), ("AWS_EC2_METADATA_DISABLED", "true"), ("AWS_REGION", "us-east-1")];
         let output = command.envs(settings).output().unwrap();
         let log = String::from_utf8_lossy(&output.stderr);
