@@ -42,7 +42,7 @@ fn a_line_of_a_handler_names_its_event_at_every_level() {
         consumer().when(message("e-1", Some(format!("00-{TRACE}-{SPAN}-01")))).then_applied();
         let [line] = &logs.with_message("paying")[..] else { panic!("{}", logs.text()) };
         assert_eq!(span(line), ["payments", "e-1", "Payment", "a", TRACE]);
-        assert_eq!((&line["level"], &line["target"]), (&"INFO".into(), &"consumer::logs".into()));
+        assert_eq!((&line["level"], &line["target"]), (&"INFO".into(), &"consumer::telemetry::logs".into()));
     }
 }
 

@@ -33,7 +33,7 @@ async fn function() {
 
 fn metric_lines(settings: &[(&str, &str)]) -> Vec<Value> {
     let mut command = Command::new(env::current_exe().unwrap());
-    command.args(["--quiet", "--ignored", "--exact", "metric_lines::function"]);
+    command.args(["--quiet", "--ignored", "--exact", "telemetry::metric_lines::function"]);
     let output = command.envs(settings.iter().copied()).output().unwrap();
     assert!(output.status.success() && !String::from_utf8_lossy(&output.stderr).contains("_aws"), "{output:?}");
     let text = String::from_utf8(output.stdout).unwrap();

@@ -15,7 +15,7 @@ use crate::fixture::handle;
 use crate::wiring::entry::TABLES;
 
 const FUNCTION: &str = "FUNCTION_UNDER_TEST";
-const TEST: &str = "runtime_log::the_log_has_the_stable_type_of_an_error";
+const TEST: &str = "telemetry::runtime_log::the_log_has_the_stable_type_of_an_error";
 
 fn serve(function: &str) {
     if function == "run" {
