@@ -1,6 +1,5 @@
 //! Consumers on the in-memory DynamoDB, with the failures that SQS, Lambda and DynamoDB can cause.
 
-mod changes;
 mod conditions;
 mod contention;
 mod crashes;
@@ -22,7 +21,6 @@ mod folded_reads;
 mod folded_refusals;
 mod folded_sources;
 mod folding;
-mod gaps;
 mod guards;
 mod inbox_key;
 mod inbox_layout;
@@ -42,11 +40,8 @@ mod reports;
 mod restores;
 mod retry_delay;
 mod several_events;
-mod shared_items;
 mod shared_reads;
 mod single_writes;
-mod single_writes_faults;
-mod single_writes_random;
 mod slow_readers;
 mod stored_values;
 mod system;

@@ -9,7 +9,7 @@ use oncebox_tests::Capture;
 use serde_json::json;
 
 use crate::fixture::{Payment, RETRY_WINDOW, builder, given, handle, payments};
-use crate::single_writes::Changed;
+use crate::single_writes::existing_items::Changed;
 use crate::system::{System, assert_permanent, event, key};
 use crate::wiring::service::ask;
 

@@ -6,8 +6,8 @@ use oncebox::consumer::Consumer;
 use oncebox::quarantine::Reason;
 use oncebox_testing::{Given, Scenario, SqsMessage};
 
+use super::existing_items::{event_json, next};
 use crate::fixture::{RETRY_WINDOW, builder};
-use crate::single_writes::{event_json, next};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

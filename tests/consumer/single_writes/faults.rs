@@ -12,8 +12,8 @@ use oncebox::event::Message;
 use oncebox::quarantine::Reason;
 use oncebox_testing::{Fault, Given, Operation, Scenario, SqsMessage, item, number, text};
 
+use super::existing_items::{Changed, Effect, event_json, if_newer, next, once};
 use crate::failing_dynamodb::failing_dynamodb;
-use crate::single_writes::{Changed, Effect, event_json, if_newer, next, once};
 
 const EFFECTS: [(Effect, Operation); 3] =
     [(once, Operation::Put), (if_newer, Operation::Update), (next, Operation::Update)];

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use oncebox::consumer::Consumer;
 use oncebox_testing::{Fault, MemoryStore, Operation, PausedClock, ScriptedStore, SqsBatch, database};
 
-use crate::single_writes::{Effect, event_json, if_newer, next, once};
+use super::existing_items::{Effect, event_json, if_newer, next, once};
 
 const RUNS: u64 = 250;
 
