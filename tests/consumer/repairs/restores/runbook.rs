@@ -128,7 +128,7 @@ async fn a_second_restore_books_once_only_if_the_late_commits_at_its_edge_are_lo
 #[tokio::test(start_paused = true)]
 #[ignore = "it needs jq; `make check-repairs` runs it"]
 async fn the_jq_command_of_the_page_lists_the_late_commits_at_the_edge() {
-    let page = include_str!("../../../docs/how-to/restore.md");
+    let page = include_str!("../../../../docs/how-to/restore.md");
     let command = page.split("```").find_map(|block| block.strip_prefix("sh\n").filter(|code| code.contains("5000")));
     let with_jq = |plan: &Value| {
         let script = command.unwrap().replace("plan.json", "-");
