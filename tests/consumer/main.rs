@@ -1,11 +1,9 @@
 //! Consumers on the in-memory DynamoDB, with the failures that SQS, Lambda and DynamoDB can cause.
 
-mod conditions;
 mod contention;
 mod deliveries;
 mod deployment_mistakes;
 mod dynamodb_errors;
-mod emitted_events;
 mod expired_signatures;
 mod failing_dynamodb;
 mod fixture;
@@ -13,23 +11,18 @@ mod folded_reads;
 mod folded_refusals;
 mod folded_sources;
 mod folding;
-mod guards;
 mod inbox;
-mod item_errors;
-mod list_ranges;
 mod messages;
 mod misleading_chains;
-mod own_data;
 mod repairs;
 mod reports;
 mod shared_reads;
 mod single_writes;
 mod slow_readers;
-mod stored_values;
 mod system;
 mod telemetry;
 mod transactions;
 mod true_refusals;
-mod typed_writes;
 mod wiring;
 mod write_mistakes;
+mod writes;

@@ -1,0 +1,12 @@
+//! What one handler reads and writes: values, lists, conditions, guards and emitted events.
+//!
+//! Writes of several events in one transaction are in [`folding`](crate::folding).
+
+mod conditions;
+mod emitted_events;
+mod guards;
+mod item_errors;
+mod list_ranges;
+mod own_data;
+mod stored_values;
+mod typed_writes;
