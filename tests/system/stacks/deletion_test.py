@@ -38,6 +38,12 @@ Resources:
       KeySchema: [{ AttributeName: id, KeyType: HASH }]
       Replicas: [{ Region: !Ref AWS::Region }]
 """
+TAKEN_NAME = """
+Resources:
+  Bus:
+    Type: AWS::Events::EventBus
+    Properties: { Name: taken }
+"""
 
 
 def of_kind(resources, *kinds):
@@ -126,8 +132,8 @@ class Deletion(unittest.TestCase):
     def test_a_stage_whose_first_deployment_has_failed_deploys_after_its_deletion(self):
         template = self.project / "template.yaml"
         right = template.read_text()
-        undefined_key = GLOBAL_TABLE.replace("AttributeName: id, KeyType", "AttributeName: other, KeyType")
-        template.write_text(replaced(right, ("\nResources:\n", undefined_key)))
+        self.aws["events"].create_event_bus(Name="taken")
+        template.write_text(replaced(right, ("\nResources:\n", TAKEN_NAME)))
         self.assertNotEqual(self.paste(DEPLOY, "shop-dev").returncode, 0)
         self.assertEqual(self.aws["cloudformation"].describe_stacks(StackName="shop-dev")["Stacks"][0]["StackStatus"], "ROLLBACK_COMPLETE")
 
