@@ -1,7 +1,8 @@
 //! `oncebox`: shows what happened to each event of a system, and repairs what failed.
 //!
-//! Data flows one way. [`deployment`] reads the system from AWS, and [`rules`] finds mistakes in it. Each of the [`commands`]
-//! returns a report, which [`terminal`] prints and [`ui`] shows in the browser.
+//! Data flows one way. With the clients of [`aws`], [`deployment`] reads the system, and [`rules`] finds mistakes in it.
+//! [`tables`], [`monitoring`] and [`invocations`] learn what became of its events, and [`judge`] decides which are lost.
+//! Each of the [`commands`] returns a report, which [`terminal`] prints and [`ui`] shows in the browser.
 
 mod aws;
 mod commands;

@@ -1,4 +1,4 @@
-//! Effects whose own item tells a copy from a new event, such as `Create`, `Change` and `Project`.
+//! Effects whose own item tells a copy from a new event, such as `Insert`, `Upsert` and `Change`.
 
 mod changes;
 pub(crate) mod existing_items;

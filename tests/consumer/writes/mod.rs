@@ -1,6 +1,6 @@
 //! What one handler reads and writes: values, lists, conditions, guards and emitted events.
 //!
-//! Writes of several events in one transaction are in [`folding`](crate::folding::additions).
+//! Writes of several events in one transaction are in [`folding`](crate::folding).
 
 mod conditions;
 mod emitted_events;

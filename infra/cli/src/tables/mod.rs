@@ -1,6 +1,6 @@
-//! Reads the rows of the system's tables: outboxes, quarantine and timers.
+//! Reads the rows of the system's tables: outboxes, inboxes, quarantine and timers.
 //!
-//! Every scan and query goes through [`reader`], which paces and retries its pages.
+//! Read the pages of a scan or a query through [`reader`], which paces and retries them.
 
 pub(crate) mod audit;
 pub(crate) mod entity;
