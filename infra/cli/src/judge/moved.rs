@@ -21,6 +21,7 @@ use crate::invocations::handled_types::{self, Handlers};
 use crate::invocations::invoker::Invoker;
 use crate::tables::audit;
 use crate::tables::existing_keys::{self, Partitions};
+use crate::tables::inbox;
 
 pub(super) struct FormerHandlers<'a> {
     aws: &'a Aws,
@@ -125,7 +126,7 @@ impl<'a> FormerHandlers<'a> {
         let is_handled = async |event: &&StoredEvent| -> Result<bool, Failure> {
             let Some(key) = &event.key else { return Ok(false) };
             if in_inbox.contains(&key)
-                && let Some(row) = other.applied(self.aws, key).await?
+                && let Some(row) = inbox::applied(self.aws, other, key).await?
             {
                 return Ok(!kept_types.contains(&row.event_type));
             }

@@ -11,6 +11,7 @@ use crate::failure::Failure;
 use crate::invocations::answer::{Answer, Verdict};
 use crate::tables::audit;
 use crate::tables::existing_keys::Partitions;
+use crate::tables::inbox;
 use crate::text::text;
 
 #[derive(Debug, Default)]
@@ -60,7 +61,7 @@ impl Records {
         let Some(key) = &event.key else { return Ok(Self { lacks_key: true, ..records }) };
         // A consumer that would apply the event has just looked into its inbox.
         if answer.verdict != Verdict::New || consumer.is_restored() {
-            records.inbox_row = consumer.applied(aws, key).await?.map(|row| {
+            records.inbox_row = inbox::applied(aws, consumer, key).await?.map(|row| {
                 if row.is_discarded {
                     InboxRow::Discarded
                 } else if is_in_restore_span(consumer, row.applied_at) {

@@ -9,6 +9,7 @@ use aws_sdk_dynamodb::types::{AttributeValue, KeysAndAttributes};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use oncebox::dynamodb::Item;
 
+use super::inbox;
 use super::reader::Reader;
 use crate::aws::Aws;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, Setting, System};
@@ -39,7 +40,7 @@ pub(crate) async fn applied<'k>(
     keys: &'k [String],
 ) -> Result<BTreeSet<&'k String>, Failure> {
     let rows = stream::iter(in_inbox(aws, function, keys).await)
-        .map(async |key| Ok::<_, Failure>(function.applied(aws, key).await?.map(|_| key)));
+        .map(async |key| Ok::<_, Failure>(inbox::applied(aws, function, key).await?.map(|_| key)));
     let found: Vec<Option<&String>> = rows.buffered(CONCURRENT_REQUESTS).try_collect().await?;
     Ok(found.into_iter().flatten().collect())
 }

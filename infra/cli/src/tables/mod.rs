@@ -1,10 +1,11 @@
 //! Reads the rows of the system's tables: outboxes, inboxes, quarantine and timers.
 //!
-//! Read the pages of a scan or a query through [`reader`], which paces and retries them.
+//! Read the pages of a scan or a query through [`reader`], which paces and retries them. Only [`audit`] and [`timers`] write.
 
 pub(crate) mod audit;
 pub(crate) mod entity;
 pub(crate) mod existing_keys;
+pub(crate) mod inbox;
 pub(crate) mod kept_events;
 pub(crate) mod outbox;
 pub(crate) mod outbox_retention;

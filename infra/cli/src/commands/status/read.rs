@@ -18,6 +18,7 @@ use crate::monitoring::metrics::{Metric, Metrics};
 use crate::shell::Suggest;
 use crate::tables::audit;
 use crate::tables::existing_keys;
+use crate::tables::inbox;
 use crate::tables::outbox::is_published;
 use crate::tables::reader::Reader;
 use crate::text::text;
@@ -257,7 +258,7 @@ async fn newest_retry(aws: &Aws, system: &System, function: &Function) -> Result
 
 async fn is_in_inbox(aws: &Aws, function: &Function, keys: &[String]) -> bool {
     for key in existing_keys::in_inbox(aws, function, keys).await {
-        if aws.gaps.note(function.applied(aws, key).await).flatten().is_some() {
+        if aws.gaps.note(inbox::applied(aws, function, key).await).flatten().is_some() {
             return true;
         }
     }

@@ -14,6 +14,7 @@ use crate::judge::is_in_restore_span;
 use crate::shell::{Suggest, quoted};
 use crate::tables::audit::{self, Action};
 use crate::tables::existing_keys::{self, Partitions};
+use crate::tables::inbox;
 use crate::text::{Text, text};
 
 /// How long after its record an edit can be stored.
@@ -95,7 +96,7 @@ impl Tables<'_> {
     }
 
     async fn inbox(&self, key: &str, stored: &mut Stored) -> Result<(), Failure> {
-        if let Some(applied) = self.function.applied(self.aws, key).await? {
+        if let Some(applied) = inbox::applied(self.aws, self.function, key).await? {
             let detail = if applied.is_discarded {
                 "finally, so every copy is a duplicate".into()
             } else if is_in_restore_span(self.function, applied.applied_at) {

@@ -6,14 +6,12 @@ use std::time::Duration;
 use aws_sdk_lambda::types::{FunctionConfiguration, SystemLogLevel};
 use jiff::Timestamp;
 use oncebox::config::Reader;
-use oncebox::inbox::{InboxTable, Retention};
-use oncebox::operations::{AppliedEvent, StoredEvent};
+use oncebox::inbox::Retention;
+use oncebox::operations::StoredEvent;
 
 use super::mapping::Mapping;
 use super::setting::Setting;
-use crate::aws::Aws;
 use crate::aws::address::Address;
-use crate::failure::Failure;
 
 pub(crate) const DAY_MILLIS: i64 = 86_400_000;
 
@@ -135,14 +133,6 @@ impl Function {
     /// Returns whether it has the span of a restore.
     pub(crate) fn is_restored(&self) -> bool {
         self.setting(Setting::RestoreSpan).is_some()
-    }
-
-    /// Returns the inbox row of an event, if the function has an inbox and has applied the event.
-    pub(crate) async fn applied(&self, aws: &Aws, event_key: &str) -> Result<Option<AppliedEvent>, Failure> {
-        let Some(table) = self.setting(Setting::InboxTable) else { return Ok(None) };
-        let found =
-            AppliedEvent::find_in(&aws.database, &InboxTable::read(&mut self.reader()), self.owner(), event_key).await;
-        found.map_err(Failure::of(format!("read the inbox {table}")))
     }
 
     /// Returns whether an event is older than the inbox window, so that its inbox row can have expired.

@@ -8,6 +8,7 @@ use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
 use crate::shell::Suggest;
 use crate::tables::audit;
+use crate::tables::inbox;
 use crate::tables::quarantined::Case;
 use crate::tables::reader::Reader;
 use crate::text::text;
@@ -69,7 +70,7 @@ pub(super) async fn check_final(
     let (mut warnings, mut is_final, mut problem) = (Vec::new(), false, None);
     for place in places {
         let Some(function) = place.function(system) else { continue };
-        let warning = match function.applied(aws, &place.key).await? {
+        let warning = match inbox::applied(aws, function, &place.key).await? {
             Some(row) if row.is_discarded => {
                 is_final = true;
                 if let Some(call) = calls::find(aws, function, &place.key).await? {
