@@ -1,4 +1,7 @@
 //! Events that compete for one item. They wait or share a transaction, and the result is that of one after the other.
+//!
+//! [`additions`] also has subtractions and floors. [`refusals`] tests which verdict a refused event gets, and [`true_refusals`]
+//! that no event is refused without cause.
 
 mod additions;
 mod contention;

@@ -1,4 +1,6 @@
-//! Effects whose own item tells a copy from a new event, such as `Insert`, `Upsert` and `Change`.
+//! Effects whose own item tells a copy from a new event.
+//!
+//! [`existing_items`] has the cases of `Insert` and `Upsert`, and [`changes`] those of `Change`.
 
 mod changes;
 pub(crate) mod existing_items;

@@ -1,6 +1,7 @@
-//! Invokes deployed consumers, to learn what only their code knows.
+//! Invokes deployed consumers, for what only their code knows or can do.
 //!
-//! [`dry_run`] asks what they would do with events, and [`invoker`] limits the invocations that run at a time.
+//! [`dry_run`] asks what they would do with events. Its requests also carry final discards and redos, which write.
+//! [`invoker`] limits the invocations that run at a time.
 
 pub(crate) mod answer;
 pub(crate) mod crash;

@@ -1,4 +1,4 @@
-//! Gathers all that the rules check, so that they need no request of their own.
+//! Gathers the facts about the deployment that the rules check.
 //!
 //! Each file here reads one kind of fact that the rest of the model does without.
 
