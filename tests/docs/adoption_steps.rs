@@ -112,7 +112,7 @@ fn only_a_completed_record_skips_its_event() {
         done.then_verdicts(["applied", "permanent", "applied"])
             .then_has("app", "a-1", json!({"cents": 250}));
 
-    // The operator finds that the old code has not applied it, deletes its record, and redrives it.
+    // The operator finds that the old code never applied this event, deletes its record, and redrives it.
     let key = oncebox_testing::item([("id", oncebox_testing::text(key_of("begun")))]);
     let deleted = oncebox::dynamodb::Store::delete_batch(done.kit().memory(), "app", vec![key]);
     futures::FutureExt::now_or_never(deleted).unwrap().unwrap();

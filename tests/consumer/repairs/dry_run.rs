@@ -1,4 +1,4 @@
-//! A dry run says what a delivery then does, and writes nothing. [`single_writes`](crate::single_writes::existing_items) has more cases.
+//! A dry run says what a delivery then does, and writes nothing. [`existing_items`](crate::single_writes::existing_items) has more cases.
 
 use std::sync::Arc;
 use std::time::Duration;
