@@ -266,6 +266,9 @@ class Cdk(Step):
             project.run(documented(LOCALLY, "cargo lambda build"))
             project.run(source + documented(DEPLOY, "aws-cdk init").replace("npx aws-cdk", "cdk"))  # the pinned version
             infra, app = project.cd("infra"), project.folder / "infra/bin/infra.ts"
+            # `cdk init` takes the newest library, whose output the pinned CLI may be too old to read.
+            library_version = json.loads((ROOT / "infra/cdk/package.json").read_text())["devDependencies"]["aws-cdk-lib"]
+            infra.run(f"npm install --save-exact aws-cdk-lib@{library_version}")
             app.write_text(documented(DEPLOY, "new App()"))
             in_infra, deploy = source.replace(" ", " ../"), documented(LOCALLY, "cdk bootstrap")
 
