@@ -24,6 +24,7 @@ from user import PATIENCE_SECONDS, documented, eventually
 
 INSTALL, DEPLOY, LOCALLY = "how-to/install.md", "how-to/deploy.md", "how-to/run-locally.md"
 CHARGED_ONCE = documented("getting-started.md", "OrderPlaced o-1")
+CDK_VERSIONS = json.loads((ROOT / "infra/cdk/package.json").read_text())["devDependencies"]
 FIRST_BUILD_SECONDS = 3600
 FIGURES = {}  # for the last line
 RECORD = json.loads((ROOT / "events/samples/sqs-order-placed.json").read_text())["Records"][0]
@@ -116,8 +117,7 @@ class Products:
     def test_cdk_deploy(self):
         project, aws = self.with_emulator(self.project())
         self.addCleanup(project.run, "rm -rf node_modules cdk.out .npmrc")
-        versions = json.loads((ROOT / "infra/cdk/package.json").read_text())["devDependencies"]
-        peers = {name: versions[name] for name in ("aws-cdk-lib", "constructs")}
+        peers = {name: CDK_VERSIONS[name] for name in ("aws-cdk-lib", "constructs")}
         (project.folder / "package.json").write_text(json.dumps({"dependencies": peers}))
         shutil.copy(ROOT / "tests/install/app.js", project.folder)
         (project.folder / ".npmrc").write_text("allow-git=none")  # the default of npm 12
@@ -267,8 +267,7 @@ class Cdk(Step):
             project.run(source + documented(DEPLOY, "aws-cdk init").replace("npx aws-cdk", "cdk"))  # the pinned version
             infra, app = project.cd("infra"), project.folder / "infra/bin/infra.ts"
             # `cdk init` takes the newest library, whose output the pinned CLI may be too old to read.
-            library_version = json.loads((ROOT / "infra/cdk/package.json").read_text())["devDependencies"]["aws-cdk-lib"]
-            infra.run(f"npm install --save-exact aws-cdk-lib@{library_version}")
+            infra.run(f"npm install --save-exact aws-cdk-lib@{CDK_VERSIONS['aws-cdk-lib']}")
             app.write_text(documented(DEPLOY, "new App()"))
             in_infra, deploy = source.replace(" ", " ../"), documented(LOCALLY, "cdk bootstrap")
 
