@@ -407,9 +407,3 @@ bench: ## compare with hand-written Rust and Powertools: BASE=REF compares with 
 latency: build ## measure how soon events are published, directly and through the stream
 	$(VENV) emulator
 	$(NEXTEST) nextest run $(TESTS) --test scenarios --run-ignored only --no-capture
-
-# Deprecated names of the first release.
-.PHONY: bench-docs bench-micro counts
-bench-docs: bench
-bench-micro: bench
-counts: bench

@@ -8,7 +8,7 @@ import os
 import re
 from pathlib import Path
 
-# Every type has these, and they include our deprecated traits.
+# Every type has these, and their texts come from other crates, with links that lead nowhere here.
 BLANKET = re.compile(r'<h2 id="blanket-implementations".*?(?=</section></div></main>)', re.DOTALL)
 BLANKET_IN_SIDEBAR = re.compile(r'<h3><a href="#blanket-implementations">.*?</ul>')
 LINK = re.compile(r'<a (?P<attributes>[^>]*?href="(?P<path>[^"#:]+)[^"]*"[^>]*)>(?P<text>.*?)</a>', re.DOTALL)

@@ -32,7 +32,7 @@ async fn capture(event: Message<Paid>) -> Result<HttpCall, HandlerError> {
 /// Builds the consumer from the settings of the old release.
 fn payment(system: &System, transport: &ScriptedTransport, url: &'static str) -> Builder {
     let mut reader = Reader::new(move |name| match name {
-        "REMOTE_TABLE" => Some("remote".to_owned()),
+        "PENDING_CALLS_TABLE" => Some("remote".to_owned()),
         "PAYMENT_URL" => Some(url.to_owned()),
         _ => None,
     });

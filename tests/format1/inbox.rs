@@ -14,7 +14,7 @@ use oncebox_tests::{Paid, WriteOnly};
 use crate::system::{System, message, with_other_data};
 
 /// Their ids are a UUID, a number, a UUID in another spelling, a text, and a text that is too long for a key.
-const APPLIED: [&str; 5] = ["applied", "counter", "braces", "spaces", "long"];
+pub(crate) const APPLIED: [&str; 5] = ["applied", "counter", "braces", "spaces", "long"];
 const STORED_KEY: &str = "8e03978e-40d5-43dd-a7f1-3c2b6f0d9e11";
 
 /// The old table alone, and two tables that replace it.

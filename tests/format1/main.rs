@@ -2,4 +2,5 @@
 mod calls;
 mod inbox;
 mod operations;
+mod own_client;
 mod system;

@@ -61,7 +61,7 @@ fn an_error_names_the_cause_and_no_value() {
         (r#"{"fees":{"4111\ud83d":1}}"#, "has half a character"),
         ("<html>4111</html>", "is not JSON: expected value"),
         ("\u{feff}\n", "is empty"),
-        ("{\0}\0", "is not UTF-8"),
+        ("{\0}\0", "is not JSON"),
     ] {
         let error = error(body);
         assert!(error.contains(cause) && !error.contains("4111"), "{error}");

@@ -332,24 +332,6 @@ fn a_call_without_credentials_is_not_unknown() {
 }
 
 #[test]
-#[expect(deprecated, reason = "programs of the first release have this provider")]
-fn a_panic_in_the_credentials_of_the_first_release_leaves_no_call_behind() {
-    use oncebox::effect::remote::{self, Outgoing, Remote};
-
-    async fn call(_: Message<Paid>, _: Reads) -> Result<Remote, HandlerError> {
-        Ok(Remote::unkeyed(remote::Request::post("https://mail.test/receipts"), remote::OnUnknown::Quarantine))
-    }
-    let transport = ScriptedTransport::default();
-    let provider = remote::Provider::new("pending-calls", Arc::new(transport.clone()))
-        .credentials(|_: &mut Outgoing| -> Result<(), HandlerError> { panic!("no token") });
-    let scenario = Given::new().consumer(|kit| {
-        Consumer::builder("mail", Arc::new(kit.memory().clone())).inbox("inbox").remote(provider).on(call).build()
-    });
-    let scenario = scenario.when(&paid()).then_transient("");
-    assert_eq!((transport.requests().len(), pending_calls(&scenario)), (0, 0));
-}
-
-#[test]
 fn a_retry_without_credentials_keeps_the_key_of_the_call_that_may_have_been_sent() {
     let (transport, attempts) = (ScriptedTransport::default(), AtomicUsize::new(0));
     transport.on_send(Response::new(500, ""));

@@ -6,7 +6,6 @@
 //! Each charge is recorded with the balance in one transaction, and only a recorded charge is refunded. An account can
 //! therefore get no money back that it never paid, for example because its charge is in quarantine.
 
-mod deprecated;
 #[cfg(feature = "fault-injection")]
 mod sabotage;
 #[cfg(test)]
@@ -17,8 +16,6 @@ use oncebox::prelude::*;
 use order_events::{OrderPlaced, PaymentDeclined, StockRejected};
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
-pub use deprecated::{Config, consumer};
 #[cfg(feature = "fault-injection")]
 pub use sabotage::sabotage;
 

@@ -1,11 +1,10 @@
-use oncebox::config::Reader;
 use oncebox::consumer::Consumer;
 use oncebox::dynamodb::Item;
 use oncebox::quarantine::Reason;
 use oncebox_testing::{Fault, Given, Scenario, SqsMessage, item, number, text};
 use order_events::{OrderLine, OrderPlaced, PaymentDeclined, Rejection, StockRejected, StockReserved};
 
-use crate::{Config, consumer, function};
+use crate::function;
 
 fn billing() -> Scenario<Consumer> {
     given().function(function)
@@ -150,17 +149,7 @@ fn other_events_are_ignored() {
 }
 
 #[test]
-fn every_missing_setting_is_named() {
-    let error = Config::read(Reader::new(|_| None)).unwrap_err().to_string();
-    for name in ["INBOX_TABLE", "QUARANTINE_TABLE", "MAX_RECEIVE_COUNT", "ACCOUNTS_TABLE", "CHARGES_TABLE"] {
-        assert!(error.contains(name), "{error}");
-    }
-}
-
-#[test]
-fn the_consumer_without_an_env_applies_an_event_too() {
-    given()
-        .consumer(|kit| consumer(Config::read(kit.settings()).unwrap(), kit.database()))
-        .when(&placed("a-1", 450))
-        .then_item("accounts", ["a-1"], balance_is(550, 1));
+#[should_panic(expected = "CHARGES_TABLE is not set")]
+fn a_missing_table_stops_the_start() {
+    let _ = Given::new().setting("ACCOUNTS_TABLE", "accounts").function(function);
 }

@@ -3,7 +3,6 @@
 //! This consumer is also a producer: the inbox key, the reservation the event about it and the timer for its
 //! payment are one transaction.
 
-mod deprecated;
 #[cfg(test)]
 mod tests;
 
@@ -13,9 +12,6 @@ use oncebox::config::Reader;
 use oncebox::prelude::*;
 use order_events::{OrderPlaced, PaymentDeclined, PaymentOverdue, Rejection, StockRejected, StockReserved};
 use serde::Deserialize;
-
-#[doc(hidden)]
-pub use deprecated::{Config, consumer};
 
 /// The consumer's name in stored keys.
 pub const CONSUMER: &str = "inventory";

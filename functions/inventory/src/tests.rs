@@ -1,12 +1,10 @@
-use std::sync::Arc;
-
 use oncebox::consumer::Consumer;
 use oncebox::dynamodb::{CancelCode, Item};
 use oncebox::event::{Cause, TraceContext};
-use oncebox_testing::{Fault, Given, MemoryPublisher, MemoryStore, Scenario, SqsMessage, item, number, text};
+use oncebox_testing::{Fault, Given, MemoryStore, Scenario, SqsMessage, item, number, text};
 use order_events::{OrderLine, OrderPlaced, PaymentDeclined, PaymentOverdue, Rejection, StockRejected, StockReserved};
 
-use crate::{Config, consumer, function};
+use crate::function;
 
 fn pens(available: u32) -> Item {
     item([("sku", text("pen")), ("available", number(available))])
@@ -158,14 +156,4 @@ fn a_late_payment_is_counted_once_if_there_is_a_timeout() {
         .redelivered()
         .then_duplicate()
         .then_item("stock", ["pen"], |stock| assert_eq!(stock["overdue"], number(1)));
-}
-
-#[test]
-fn the_consumer_without_an_env_applies_an_event_too() {
-    given()
-        .consumer(|kit| {
-            consumer(Config::read(kit.settings()).unwrap(), kit.database(), || Arc::new(MemoryPublisher::default()))
-        })
-        .when(&placed("pen", 3))
-        .then_item("stock", ["pen"], available_is(7));
 }

@@ -4,7 +4,6 @@
 //! `quarantine` waits for an operator, so that no mail is sent twice; `send-again` sends the mail again, so that none
 //! is missing.
 
-mod deprecated;
 #[cfg(test)]
 mod tests;
 
@@ -13,9 +12,6 @@ use oncebox::prelude::*;
 use order_events::PaymentCaptured;
 use provider_token::ProviderToken;
 use serde_json::json;
-
-#[doc(hidden)]
-pub use deprecated::{Config, consumer};
 
 /// The consumer's name in stored keys.
 pub const CONSUMER: &str = "notification";
@@ -32,7 +28,7 @@ pub fn function(env: &Env) -> impl Function {
 fn read_on_unknown(settings: &mut Reader) -> OnUnknown {
     match settings.parse_or("ON_UNKNOWN", "quarantine".to_owned()).to_lowercase().replace(['_', ' '], "-").as_str() {
         "quarantine" => OnUnknown::Quarantine,
-        "send-again" | "call-again" => OnUnknown::SendAgain,
+        "send-again" => OnUnknown::SendAgain,
         _ => {
             settings.report("ON_UNKNOWN", "is invalid: use quarantine or send-again");
             OnUnknown::Quarantine

@@ -1,5 +1,4 @@
 use std::panic::catch_unwind;
-use std::sync::Arc;
 use std::time::Duration;
 
 use oncebox::consumer::Consumer;
@@ -7,9 +6,8 @@ use oncebox::http::Response;
 use oncebox::quarantine::Reason;
 use oncebox_testing::{Given, ProviderResult, Scenario, ScriptedTransport};
 use order_events::{OrderLine, PaymentCaptured};
-use provider_token::ProviderToken;
 
-use crate::{Config, consumer, function};
+use crate::function;
 
 /// The time after which another delivery can continue a call.
 const LEASE: Duration = Duration::from_secs(120);
@@ -79,7 +77,7 @@ fn a_mail_that_may_have_been_sent_is_quarantined() {
 
 #[test]
 fn with_send_again_a_mail_that_may_have_been_sent_is_sent_again() {
-    for spelling in ["send-again", "call-again", "SEND_AGAIN"] {
+    for spelling in ["send-again", "SEND_AGAIN"] {
         let (notification, transport) = notification(spelling);
         transport.on_send(ProviderResult::ResponseLost);
         notification.when(&paid()).then_retried([0]).wait(LEASE).retried().then_applied();
@@ -97,20 +95,4 @@ fn every_missing_or_invalid_setting_is_named() {
     {
         assert!(error.contains(problem), "{error}");
     }
-}
-
-#[test]
-fn the_deprecated_wiring_sends_one_mail() {
-    let transport = ScriptedTransport::default();
-    let token = ProviderToken::new(async || Ok("s3cret".to_owned()));
-    given("quarantine")
-        .consumer(|kit| {
-            consumer(Config::read(kit.settings()).unwrap(), kit.database(), Arc::new(transport.clone()), token)
-        })
-        .when(&paid())
-        .then_applied()
-        .republished()
-        .then_duplicate();
-    let [request] = <[_; 1]>::try_from(transport.requests()).unwrap();
-    assert_eq!(request.headers()["authorization"], "Bearer s3cret");
 }

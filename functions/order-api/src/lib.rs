@@ -9,7 +9,6 @@
 //!
 //! Errors are returned as `application/problem+json` (RFC 9457).
 
-mod deprecated;
 mod domain;
 mod orders;
 mod problem;
@@ -31,8 +30,6 @@ use oncebox::effect::Reads;
 use oncebox::inbox::{IdempotencyKey, InvalidIdempotencyKey};
 use oncebox::{ApiError, Caller, Commit, Env, Function};
 
-#[doc(hidden)]
-pub use deprecated::Config;
 use domain::NewOrder;
 use orders::{Order, Orders};
 use problem::Problem;

@@ -1,6 +1,5 @@
 //! Keeps the status of each order and ignores an event that arrives after a newer one, so a standard queue is enough.
 
-mod deprecated;
 #[cfg(test)]
 mod tests;
 
@@ -9,9 +8,6 @@ use oncebox::dynamodb::Item;
 use oncebox::effect::Upsert;
 use oncebox::prelude::*;
 use order_events::{OrderPlaced, PaymentCaptured, PaymentDeclined, PaymentOverdue, StockRejected, StockReserved};
-
-#[doc(hidden)]
-pub use deprecated::{Config, consumer};
 
 /// The consumer's name in stored keys and logs.
 pub const CONSUMER: &str = "order-projection";

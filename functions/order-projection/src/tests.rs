@@ -4,7 +4,7 @@ use oncebox::quarantine::Reason;
 use oncebox_testing::{Given, Scenario, SqsMessage, number, text};
 use order_events::{OrderLine, OrderPlaced, PaymentCaptured, PaymentDeclined, Rejection, StockRejected, StockReserved};
 
-use crate::{Config, consumer, function};
+use crate::function;
 
 fn projection() -> Scenario<Consumer> {
     given().function(function)
@@ -45,9 +45,7 @@ fn every_event_sets_its_status_also_in_the_consumer_without_an_env() {
         (SqsMessage::new(&captured).sequence(3), "PAID", 3),
         (SqsMessage::new(&declined).sequence(3), "DECLINED", 3),
     ] {
-        projection().when(event.clone()).then_applied().then_item("order_status", ["o-1"], status_is(status, version));
-        let without_env = given().consumer(|kit| consumer(Config::read(kit.settings()).unwrap(), kit.database()));
-        without_env.when(event).then_applied().then_item("order_status", ["o-1"], status_is(status, version));
+        projection().when(event).then_applied().then_item("order_status", ["o-1"], status_is(status, version));
     }
 }
 

@@ -3,7 +3,6 @@
 //! The provider honours an idempotency key, so each event is captured exactly once, whatever crashes in between. A
 //! declined card is a result, not an error. The commit of the result cancels the order's timeout.
 
-mod deprecated;
 #[cfg(test)]
 mod tests;
 
@@ -15,9 +14,6 @@ use order_events::{PaymentCaptured, PaymentDeclined, PaymentOverdue, StockReserv
 use provider_token::ProviderToken;
 use serde::Deserialize;
 use serde_json::json;
-
-#[doc(hidden)]
-pub use deprecated::{Config, consumer};
 
 /// The consumer's name in stored keys.
 pub const CONSUMER: &str = "payment";

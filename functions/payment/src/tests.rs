@@ -1,15 +1,13 @@
 use std::panic::catch_unwind;
-use std::sync::Arc;
 use std::time::Duration;
 
 use oncebox::consumer::Consumer;
 use oncebox::http::Response;
 use oncebox::quarantine::Reason;
-use oncebox_testing::{Fault, Given, MemoryPublisher, ProviderResult, Scenario, ScriptedTransport, SqsMessage};
+use oncebox_testing::{Fault, Given, ProviderResult, Scenario, ScriptedTransport, SqsMessage};
 use order_events::{OrderLine, PaymentCaptured, PaymentDeclined, StockReserved};
-use provider_token::ProviderToken;
 
-use crate::{Config, consumer, function};
+use crate::function;
 
 const EVENT_ID: &str = "0190a3e4-7b1c-4def-8a00-000000000001";
 
@@ -126,28 +124,4 @@ fn every_missing_setting_is_named() {
     for name in names {
         assert!(error.contains(name), "{name}: {error}");
     }
-}
-
-#[test]
-fn the_deprecated_wiring_captures_an_order_once() {
-    let transport = ScriptedTransport::default();
-    transport.on_send(captured());
-    let token = ProviderToken::new(async || Ok("s3cret".to_owned()));
-    given()
-        .consumer(|kit| {
-            let config = Config::read(kit.settings()).unwrap();
-            consumer(
-                config,
-                kit.database(),
-                Arc::new(transport.clone()),
-                token,
-                || Arc::new(MemoryPublisher::default()),
-            )
-        })
-        .when(reserved())
-        .then_emitted(|event: &PaymentCaptured, _| assert_eq!(event.capture_id, "c-1"))
-        .republished()
-        .then_duplicate();
-    let [request] = <[_; 1]>::try_from(transport.requests()).unwrap();
-    assert_eq!(request.headers()["authorization"], "Bearer s3cret");
 }

@@ -70,7 +70,7 @@ def _function(system: System, function: str, arguments: Json) -> Iterator[tuple[
         )
     calls = system.value(arguments.get("PendingCallsTable"))
     has_table = calls != "" if isinstance(calls, str) else system.is_a(system.name(calls), *TABLES)
-    if has_table and not {"PENDING_CALLS_TABLE", "REMOTE_TABLE"} & settings.keys():
+    if has_table and "PENDING_CALLS_TABLE" not in settings:
         yield "PendingCallsTable", (
             f"this parameter only allows the use of the table, and {function} does not know its name; set PENDING_CALLS_TABLE in the "
             "function's environment too"

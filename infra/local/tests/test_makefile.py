@@ -86,9 +86,8 @@ class Makefile(unittest.TestCase):
         for file in ("repairs/new_test.py", "copies/repairs_test.py", "no_package/test_new.py"):
             self.assertFalse(is_run(f"tests/system/{file}", MAKEFILE), file)
 
-    def test_help_lists_every_target_but_the_deprecated(self):
-        current = MAKEFILE.partition("# Deprecated names")[0]
-        targets = set(re.findall(r"^([a-z0-9-]+):", current, re.MULTILINE))
+    def test_help_lists_every_target(self):
+        targets = set(re.findall(r"^([a-z0-9-]+):", MAKEFILE, re.MULTILINE))
         listed = [target for group in groups().values() for target in group]
         self.assertCountEqual(listed, targets, "describe each target with ##, and add it to one group of `help`")
 

@@ -20,10 +20,6 @@ use aws_config::{BehaviorVersion, SdkConfig};
 
 use crate::dynamodb::{Database, DynamoStore};
 
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use crate::deprecated::aws::*;
-
 mod http;
 
 /// Loads the AWS configuration from the environment, including `AWS_ENDPOINT_URL`.

@@ -14,7 +14,7 @@ use crate::telemetry::IN_INVOCATION;
 use crate::time::Deadline;
 
 /// The deadline of an invocation whose context has none, as with `cargo lambda watch`.
-pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An invocation that failed, so that Lambda retries the whole batch, while what was committed stays committed.
 #[derive(Debug, thiserror::Error)]

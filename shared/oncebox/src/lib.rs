@@ -214,7 +214,6 @@ pub mod config;
 pub mod consumer;
 #[cfg(feature = "consumer")]
 pub mod decode;
-mod deprecated;
 pub mod dynamodb;
 pub mod effect;
 #[cfg(feature = "consumer")]
@@ -259,7 +258,3 @@ pub use entry::{ApiError, ApiRequest, Env, Function, run};
 #[cfg(feature = "router")]
 pub use entry::{Caller, Commit, JsonBody};
 pub use error::Error;
-
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use deprecated::{retry, store};

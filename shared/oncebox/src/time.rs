@@ -15,10 +15,6 @@ use std::time::Duration;
 use jiff::Timestamp;
 use uuid::Uuid;
 
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use crate::deprecated::time::*;
-
 /// Returns the current time.
 pub trait Clock: Debug + Send + Sync + 'static {
     /// Returns the current time.

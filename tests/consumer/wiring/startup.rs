@@ -83,11 +83,20 @@ async fn a_relay_of_fifo_and_standard_destinations_logs_what_that_means() {
 }
 
 #[test]
+fn no_reader_of_the_settings_requires_the_receive_count() {
+    for read in [oncebox::consumer::Config::read, oncebox::consumer::Config::without_inbox] {
+        let mut reader = oncebox::config::Reader::new(|name| name.ends_with("_TABLE").then(|| name.to_lowercase()));
+        let config = read(&mut reader);
+        assert_eq!(reader.finish(config).unwrap().max_receive_count, None);
+    }
+}
+
+#[test]
 fn the_settings_of_a_consumer_take_the_usual_spellings() {
     let read = |values: [&'static str; 3]| {
         oncebox::consumer::Config::read(&mut oncebox::config::Reader::new(move |name| {
             let position =
-                ["INBOX_TABLE", "MAX_RECEIVE_COUNT", "RETRY_DELAY"].iter().position(|known| *known == name)?;
+                ["INBOX_TABLE", "MAX_RECEIVE_COUNT", "CIRCUIT_BREAKER"].iter().position(|known| *known == name)?;
             Some(values[position].to_owned())
         }))
     };

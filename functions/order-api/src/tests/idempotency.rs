@@ -1,6 +1,5 @@
 use std::time::Duration;
 
-use oncebox::config::Reader;
 use oncebox::dynamodb::CancelCode::{None as Clean, TransactionConflict as Conflict};
 
 use super::*;
@@ -192,13 +191,7 @@ fn an_order_is_returned_only_to_the_client_that_placed_it() {
 }
 
 #[test]
-fn every_missing_or_invalid_setting_is_named() {
-    let error = |name: &'static str, value: &'static str| {
-        let reader = Reader::new(move |asked| (asked == name).then(|| value.to_owned()));
-        Config::read(reader).unwrap_err().to_string()
-    };
-    assert!(error("IDEMPOTENCY_WINDOW_DAYS", "0").contains("IDEMPOTENCY_WINDOW_DAYS is invalid"));
-    for table in ["ORDERS_TABLE", "ACCOUNTS_TABLE", "STOCK_TABLE"] {
-        assert!(error("X", "").contains(&format!("{table} is not set")));
-    }
+#[should_panic(expected = "IDEMPOTENCY_WINDOW_DAYS is invalid")]
+fn a_window_of_no_days_stops_the_start() {
+    let _ = given().setting("IDEMPOTENCY_WINDOW_DAYS", "0").producer_function(crate::function);
 }

@@ -15,7 +15,7 @@ Json = dict[str, Any]
 Original = Callable[..., Any]
 WRITES = ("_put_item", "_update_item", "_delete_item", "_batch_write_item", "_transact_write_items")
 # The settings that name the library's tables.
-OWN_TABLES = ("INBOX_TABLE", "OUTBOX_TABLE", "QUARANTINE_TABLE", "TIMERS_TABLE", "PENDING_CALLS_TABLE", "REMOTE_TABLE")
+OWN_TABLES = ("INBOX_TABLE", "OUTBOX_TABLE", "QUARANTINE_TABLE", "TIMERS_TABLE", "PENDING_CALLS_TABLE")
 PIPE_SECONDS = 2  # only against a function that prints without end
 
 _appending = threading.Lock()

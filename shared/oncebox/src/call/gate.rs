@@ -35,8 +35,6 @@ pub(crate) struct Gates {
     pub(crate) is_breaker_off: bool,
     /// The least time between the starts of two calls to one provider.
     pub(crate) interval: Duration,
-    /// The delivery after which a program of the first release gives up, and which therefore ignores the breaker.
-    pub(crate) last_delivery: Option<u32>,
     providers: Mutex<HashMap<ProviderKey, Arc<Gate>>>,
 }
 
@@ -88,8 +86,7 @@ impl Gates {
     async fn permit<'a>(&self, execution: &'a Execution<'a>) -> Result<Permit<'a>, Verdict> {
         let Execution { plan, target, committer, delivery, .. } = execution;
         let gate = self.gate(target);
-        let is_last = self.last_delivery.is_some_and(|last| delivery.receive_count >= last);
-        let mut obeys_breaker = !self.is_breaker_off && !is_last;
+        let mut obeys_breaker = !self.is_breaker_off;
         loop {
             let probe_ended = gate.probe_ended.notified();
             let now = committer.database.now();

@@ -158,9 +158,9 @@ impl Response {
 
 /// Parses a body that serde has refused, or says what is wrong with it.
 fn parse_leniently<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
-    // UTF-16 without a byte order mark can be valid UTF-8, in which every second byte is zero.
-    let text = str::from_utf8(body).ok().filter(|text| !text.trim_end_matches('\0').contains('\0'));
-    let text = lenient::without_bom(text.ok_or("is not UTF-8 text; if it is compressed or encoded, decode `body()`")?);
+    let text =
+        str::from_utf8(body).map_err(|_| "is not UTF-8 text; if it is compressed or encoded, decode `body()`")?;
+    let text = lenient::without_bom(text);
     if text.trim().is_empty() {
         return Err("is empty".to_owned());
     }

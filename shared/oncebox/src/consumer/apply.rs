@@ -26,7 +26,6 @@ pub(super) struct Processor {
     pub(super) raised_window: Option<RaisedWindow>,
     /// How long a failing message is retried.
     pub(super) retry_window: Duration,
-    pub(super) last_delivery: Option<u32>,
     pub(super) max_receive_count: Option<NonZeroU32>,
     #[cfg(feature = "http")]
     pub(super) calls: Calls,

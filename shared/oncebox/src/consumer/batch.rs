@@ -28,6 +28,8 @@ use crate::time::Deadline;
 
 /// A consumer whose messages have waited this long is behind.
 const BEHIND: Duration = Duration::from_millis(250);
+/// Reserved at the end of the invocation for the response.
+pub(super) const RESPONSE_TIME: Duration = Duration::from_millis(200);
 
 /// Processes the messages of one SQS queue.
 ///
@@ -47,8 +49,6 @@ pub(super) struct Inner {
     pub(super) processor: Processor,
     /// How many groups are processed at the same time.
     pub(super) concurrency: usize,
-    /// Reserved at the end of the invocation for the response.
-    pub(super) response_time: Duration,
     /// The most records that a batch had so far. Lambda does not tell a function its batch size.
     pub(super) largest_batch: AtomicUsize,
     pub(super) history: Mutex<History>,
@@ -111,18 +111,17 @@ impl Inner {
     /// Returns the deadlines, limits and state that the records of a batch share.
     fn begin(&self, records: &[Record<'_>], deadline: Deadline) -> Invocation {
         let (processor, database) = (&self.processor, &self.processor.committer.database);
-        let (now, end) = (database.now(), deadline.minus(self.response_time));
+        let (now, end) = (database.now(), deadline.minus(RESPONSE_TIME));
         let is_full = records.len() >= self.largest_batch.fetch_max(records.len(), Ordering::Relaxed);
         let group = records.first().and_then(Record::fifo_group);
         Invocation {
             now,
             deadline: end,
             timer: timeout(end.remaining(now)),
-            quarantine_deadline: deadline.minus(self.response_time / 2),
+            quarantine_deadline: deadline.minus(RESPONSE_TIME / 2),
             durations: Durations::default(),
             limits: RetryLimits {
                 window: processor.retry_window,
-                last_delivery: processor.last_delivery,
                 max_receive_count: processor.max_receive_count.map(NonZeroU32::get),
                 queue_retention: days(processor.retention.queue),
                 is_full_group: is_full && group.is_some() && records.iter().all(|record| record.fifo_group() == group),
@@ -164,7 +163,7 @@ fn respond(records: &[Record<'_>], results: &[RecordResult]) -> Result<SqsBatchR
 }
 
 impl<S> Consumer<S> {
-    pub(crate) fn database(&self) -> &Database {
+    pub(super) fn database(&self) -> &Database {
         &self.inner.processor.committer.database
     }
 }

@@ -117,10 +117,6 @@ pub enum BuildError {
         /// The parts of the sum.
         window: InboxWindowTooShort,
     },
-    /// The builder of the first release got its state after a handler.
-    #[doc(hidden)]
-    #[error("consumer {0:?} got its state after a handler; call .state(…) before .on(…)")]
-    LateState(String),
     /// The times of [`Builder::restore_span`] cannot be those of restores.
     #[error("consumer {consumer:?}: {problem}")]
     RestoreSpan {
@@ -168,19 +164,12 @@ impl Consumer {
             retention,
             retry_window: DEFAULT_RETRY_WINDOW,
             raised_window: None,
-            last_delivery: None,
             max_receive_count: None,
             #[cfg(feature = "http")]
             calls: super::calls::Calls::default(),
         };
         Builder {
-            inner: Inner {
-                processor,
-                concurrency: 64,
-                response_time: Duration::from_millis(200),
-                largest_batch: 0.into(),
-                history: Mutex::default(),
-            },
+            inner: Inner { processor, concurrency: 64, largest_batch: 0.into(), history: Mutex::default() },
             state: Arc::new(state),
             needs_inbox: false,
             forgets: false,
@@ -437,19 +426,6 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// retry window: with too few deliveries, messages move to the dead-letter queue too early.
     pub fn max_receive_count(mut self, count: NonZeroU32) -> Self {
         self.inner.processor.max_receive_count = Some(count);
-        self
-    }
-
-    /// Quarantines a message that fails in this delivery, also within the retry window.
-    pub(crate) fn last_delivery(mut self, count: NonZeroU32) -> Self {
-        self.inner.processor.last_delivery = Some(count.get());
-        #[cfg(feature = "http")]
-        self.inner.processor.calls.gates.last_delivery.replace(count.get());
-        self
-    }
-
-    pub(crate) fn response_time(mut self, time: Duration) -> Self {
-        self.inner.response_time = time;
         self
     }
 

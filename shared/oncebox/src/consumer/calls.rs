@@ -121,9 +121,6 @@ impl Calls {
             Ok(match call {
                 Call::Http(call) => {
                     let provider = self.provider(call.provider.as_deref())?;
-                    #[allow(deprecated)]
-                    let at_origin = call.origin.as_deref().map(|origin| provider.at(origin)).transpose()?;
-                    let provider = at_origin.as_ref().unwrap_or(provider);
                     let sender = match HttpSender::new(&call, provider, &committer.database, delivery.trace) {
                         Ok(sender) => sender,
                         Err(problem) => {

@@ -2,7 +2,7 @@ use std::num::NonZeroU32;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::config::{Reader, parse_value};
+use crate::config::Reader;
 use crate::dynamodb::guard::Guards;
 use crate::inbox::spans::Spans;
 use crate::inbox::{InboxTable, RaisedWindow, Retention};
@@ -34,7 +34,7 @@ pub struct Config {
     inbox_attributes: InboxTable,
     /// `QUARANTINE_TABLE`.
     pub quarantine_table: String,
-    /// `MAX_RECEIVE_COUNT`, as in the queue's redrive policy.
+    /// `MAX_RECEIVE_COUNT`, if it is set, as in the queue's redrive policy.
     pub max_receive_count: Option<NonZeroU32>,
     /// See [`Retention`] for its settings.
     pub retention: Retention,
@@ -49,12 +49,6 @@ pub struct Config {
     pub(super) circuit_breaker: Option<bool>,
     /// The time between two calls that follows from `CALLS_PER_SECOND`.
     pub(super) call_interval: Option<Duration>,
-    /// `QUEUE_URL`, which only the builder of the first release uses.
-    #[doc(hidden)]
-    pub queue_url: String,
-    /// `RETRY_DELAY`, likewise.
-    #[doc(hidden)]
-    pub retry_delay: bool,
 }
 
 impl Config {
@@ -62,15 +56,13 @@ impl Config {
     #[must_use]
     pub fn read(reader: &mut Reader) -> Self {
         let inbox = InboxTable::read(reader);
-        let max_receive_count = reader.parse("MAX_RECEIVE_COUNT");
-        Self::read_rest(reader, Some(inbox), max_receive_count)
+        Self::read_rest(reader, Some(inbox))
     }
 
     /// Reads the settings, of which only `QUARANTINE_TABLE` is required. The handlers decide whether an inbox is missing.
     pub(crate) fn read_what_is_set(reader: &mut Reader) -> Self {
         let inbox = reader.is_set("INBOX_TABLE").then(|| InboxTable::read(reader));
-        let max_receive_count = reader.optional("MAX_RECEIVE_COUNT");
-        Self::read_rest(reader, inbox, max_receive_count)
+        Self::read_rest(reader, inbox)
     }
 
     pub(super) fn inbox(&self) -> Option<InboxTable> {
@@ -80,22 +72,19 @@ impl Config {
     /// Reads the settings of a consumer without an inbox table.
     #[must_use]
     pub fn without_inbox(reader: &mut Reader) -> Self {
-        let max_receive_count = reader.parse("MAX_RECEIVE_COUNT");
-        Self::read_rest(reader, None, max_receive_count)
+        Self::read_rest(reader, None)
     }
 
-    fn read_rest(reader: &mut Reader, inbox: Option<InboxTable>, max_receive_count: Option<NonZeroU32>) -> Self {
+    fn read_rest(reader: &mut Reader, inbox: Option<InboxTable>) -> Self {
         Self {
             inbox_table: inbox.as_ref().map(|inbox| inbox.name().to_owned()),
             inbox_attributes: inbox.unwrap_or_else(|| InboxTable::new("")),
             quarantine_table: reader.string("QUARANTINE_TABLE"),
-            max_receive_count,
+            max_receive_count: reader.optional("MAX_RECEIVE_COUNT"),
             retention: Retention::read(reader),
             guards: Guards::read(reader),
             circuit_breaker: reader.optional("CIRCUIT_BREAKER"),
             call_interval: reader.optional("CALLS_PER_SECOND").map(|CallInterval(interval)| interval),
-            queue_url: reader.optional("QUEUE_URL").unwrap_or_default(),
-            retry_delay: reader.optional::<String>("RETRY_DELAY").is_none_or(|value| parse_value(&value) != Ok(false)),
             retry_window: Duration::from_secs(3600 * u64::from(reader.parse_or("RETRY_HOURS", DEFAULT_RETRY_HOURS))),
             raised_window: reader.optional("INBOX_WINDOW_RAISED"),
             restore_spans: reader.optional("RESTORE_SPAN"),

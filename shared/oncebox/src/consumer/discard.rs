@@ -16,6 +16,7 @@ use jiff::Timestamp;
 
 use super::apply::Processor;
 use super::batch::Consumer;
+use super::batch::RESPONSE_TIME;
 use super::record::Record;
 use crate::dynamodb::{Coordinator, INBOX_ROW, Item, Turn};
 use crate::engine::{Delivery, InboxLookup, ReceiptNotes, RecordTrace, Verdict};
@@ -73,7 +74,7 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
         if !processor.committer.writes_inbox_rows() {
             return Err(Cause::NoInboxRows.into());
         }
-        let (now, deadline) = (processor.committer.database.now(), deadline.minus(self.inner.response_time));
+        let (now, deadline) = (processor.committer.database.now(), deadline.minus(RESPONSE_TIME));
         let discard = FinalDiscard { processor, request, now, deadline };
         let answer = tokio::time::timeout(deadline.remaining(now), Box::pin(discard.run())).await;
         answer.unwrap_or_else(|_| {

@@ -8,6 +8,7 @@ use futures::stream::{self, StreamExt};
 
 use super::apply::Processor;
 use super::batch::Consumer;
+use super::batch::RESPONSE_TIME;
 use super::handler::{SingleWrite, Work};
 use super::invocation::{Timeout, timeout};
 use super::record::Record;
@@ -58,7 +59,7 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
     /// Returns the verdicts of each record's events. All events run at the same time, because none writes.
     pub(super) async fn dry_run_records(&self, records: &[Record<'_>], deadline: Deadline) -> Vec<Vec<Forecast>> {
         let processor = &self.inner.processor;
-        let deadline = deadline.minus(self.inner.response_time);
+        let deadline = deadline.minus(RESPONSE_TIME);
         let timer = timeout(deadline.remaining(processor.committer.database.now()));
         let messages: Vec<Events> = records.iter().map(|record| processor.events(record)).collect();
         // With the closure inside the stream, the compiler cannot prove that the future is `Send`.

@@ -61,7 +61,8 @@ mod result;
 pub(crate) mod schedule;
 mod service;
 mod several;
-pub(crate) mod sqs_queue;
+#[cfg(feature = "aws")]
+mod sqs_queue;
 mod tool;
 mod unhandled;
 
@@ -77,7 +78,3 @@ pub use result::RecordResult;
 pub use service::{ConsumerService, ServiceResponse, serve};
 #[cfg(feature = "aws")]
 use sqs_queue::SqsQueue;
-
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use crate::deprecated::consumer::*;

@@ -15,6 +15,7 @@ use tracing::Instrument;
 
 use super::apply::Processor;
 use super::batch::Consumer;
+use super::batch::RESPONSE_TIME;
 use super::handler::PreparedHandler;
 use super::invocation::{Timeout, timeout};
 use super::record::Record;
@@ -187,7 +188,7 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
                 "it has no RESTORE_SPAN; if the function has this setting, pass its Config to the builder".into()
             );
         }
-        let (now, deadline) = (processor.committer.database.now(), deadline.minus(self.inner.response_time));
+        let (now, deadline) = (processor.committer.database.now(), deadline.minus(RESPONSE_TIME));
         let run = RedoRequest { processor, now, deadline, timer: timeout(deadline.remaining(now)) };
         match request {
             Request::FindLost(messages) => run.find_lost(messages, self.inner.concurrency).await,

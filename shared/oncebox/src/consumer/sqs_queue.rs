@@ -32,7 +32,6 @@ async fn queue_url(arn: &str) -> Result<String, Error> {
     }
 }
 
-#[cfg(feature = "aws")]
 impl SqsQueue {
     async fn client(&self) -> &Client {
         // Without the box, every request would copy the large future that loads the configuration.
@@ -40,12 +39,20 @@ impl SqsQueue {
     }
 }
 
-#[cfg(feature = "aws")]
 impl Queue for SqsQueue {
     fn delay<'a>(&'a self, queue_arn: &'a str, entries: &'a [(String, u32)]) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
+            let entries = entries.iter().enumerate().map(|(index, (receipt_handle, seconds))| {
+                ChangeMessageVisibilityBatchRequestEntry::builder()
+                    .id(index.to_string())
+                    .receipt_handle(receipt_handle)
+                    .visibility_timeout(i32::try_from(*seconds).unwrap_or(i32::MAX))
+                    .build()
+            });
+            let entries = entries.collect::<Result<Vec<_>, _>>()?;
             let url = queue_url(queue_arn).await?;
-            change_visibility(self.client().await, &url, entries).await
+            let request = self.client().await.change_message_visibility_batch().queue_url(url);
+            check(tokio::spawn(request.set_entries(Some(entries)).send()).await??.failed())
         })
     }
 
@@ -60,19 +67,6 @@ impl Queue for SqsQueue {
             check(tokio::spawn(request.set_entries(Some(entries)).send()).await??.failed())
         })
     }
-}
-
-pub(crate) async fn change_visibility(client: &Client, url: &str, entries: &[(String, u32)]) -> Result<(), Error> {
-    let entries = entries.iter().enumerate().map(|(index, (receipt_handle, seconds))| {
-        ChangeMessageVisibilityBatchRequestEntry::builder()
-            .id(index.to_string())
-            .receipt_handle(receipt_handle)
-            .visibility_timeout(i32::try_from(*seconds).unwrap_or(i32::MAX))
-            .build()
-    });
-    let entries = entries.collect::<Result<Vec<_>, _>>()?;
-    let request = client.change_message_visibility_batch().queue_url(url);
-    check(tokio::spawn(request.set_entries(Some(entries)).send()).await??.failed())
 }
 
 fn check(failed: &[BatchResultErrorEntry]) -> Result<(), Error> {

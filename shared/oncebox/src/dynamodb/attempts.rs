@@ -21,11 +21,11 @@ pub(crate) const FEW_REFUSALS: u32 = 4;
 
 /// Exponential back-off with full jitter: attempt `n` waits a random time below `min(cap, base * 2^n)`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Backoff {
+pub(crate) struct Backoff {
     /// The upper limit of the first wait.
-    pub base: Duration,
+    pub(super) base: Duration,
     /// The upper limit of every wait.
-    pub cap: Duration,
+    pub(super) cap: Duration,
 }
 
 impl Default for Backoff {
@@ -36,7 +36,7 @@ impl Default for Backoff {
 
 impl Backoff {
     /// Returns a random wait after `attempt`, which counts from 0.
-    pub fn delay(&self, attempt: u32) -> Duration {
+    pub(crate) fn delay(&self, attempt: u32) -> Duration {
         let limit = self.base.saturating_mul(2_u32.saturating_pow(attempt.min(20))).min(self.cap);
         limit.mul_f64(fastrand::f64())
     }

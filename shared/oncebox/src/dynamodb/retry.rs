@@ -40,8 +40,6 @@ pub struct Database {
     pub(super) pace: Arc<Mutex<super::pace::Pace>>,
     pub(crate) reporter: Arc<Reporter>,
     failed_reads: Arc<AtomicU64>,
-    /// Whether the program uses the `Store` of the first release, and therefore expects its errors.
-    pub(crate) has_first_api: bool,
 }
 
 impl Database {
@@ -58,7 +56,6 @@ impl Database {
             pace: Arc::default(),
             reporter: Arc::default(),
             failed_reads: Arc::default(),
-            has_first_api: false,
         }
     }
 

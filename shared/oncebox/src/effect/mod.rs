@@ -91,11 +91,6 @@ pub use reads::{Collection, Reads};
 #[cfg(feature = "consumer")]
 pub use upsert::{Upsert, UpsertNext};
 
-#[doc(hidden)]
-#[allow(deprecated)]
-#[cfg(feature = "consumer")]
-pub use crate::deprecated::effect::*;
-
 /// Returns whether an attribute is a marker of oncebox that depends on the time of its write.
 #[cfg(feature = "consumer")]
 pub(crate) fn is_dated_marker(name: &str) -> bool {

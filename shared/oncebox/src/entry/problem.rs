@@ -211,7 +211,7 @@ impl ApiError {
                 failed(500, Kind::Failed, failure_text())
             }
             CommitError::OutcomeUnknown { .. } => Self::of_unknown_outcome().because(error),
-            CommitError::Unavailable(_) | CommitError::Busy { .. } => failed(503, Kind::Unavailable, failure_text()),
+            CommitError::Unavailable(_) => failed(503, Kind::Unavailable, failure_text()),
         }
     }
 }

@@ -5,7 +5,6 @@ use std::borrow::Cow;
 use serde_json::value::{RawValue, to_raw_value};
 use sha2::{Digest, Sha256};
 
-use super::identity::to_hex;
 use crate::json::{self, Text};
 
 /// Ends a text or a number. UTF-8 does not have this byte.
@@ -32,14 +31,14 @@ impl Canonical {
     /// Returns the hash of `attributes` and the data, in hexadecimal digits.
     pub(super) fn hash(&self, attributes: [&str; 3]) -> String {
         let add = |digest: Sha256, text| digest.chain_update(text).chain_update([END]);
-        to_hex(&attributes.into_iter().fold(Sha256::new(), add).chain_update(&self.0).finalize())
+        hex::encode(attributes.into_iter().fold(Sha256::new(), add).chain_update(&self.0).finalize())
     }
 }
 
 /// Returns a hash of a JSON value that does not depend on its spelling.
 #[cfg(feature = "aws")]
 pub(crate) fn json_hash(json: &RawValue) -> String {
-    to_hex(&Sha256::digest(Canonical::of(json).0))
+    hex::encode(Sha256::digest(Canonical::of(json).0))
 }
 
 /// An object whose end was not read yet.

@@ -53,13 +53,7 @@ pub(crate) fn visible_ascii_or_hash(text: &str, max: usize) -> String {
 }
 
 pub(crate) fn sha256_hex(bytes: &(impl AsRef<[u8]> + ?Sized)) -> String {
-    to_hex(&Sha256::digest(bytes))
-}
-
-/// Does what `hex::encode` does, but not character by character.
-pub(super) fn to_hex(bytes: &[u8]) -> String {
-    let mut digits = vec![0; 2 * bytes.len()];
-    hex::encode_to_slice(bytes, &mut digits).ok().and_then(|()| String::from_utf8(digits).ok()).unwrap_or_default()
+    hex::encode(Sha256::digest(bytes))
 }
 
 /// Returns the first 16 bytes of SHA-256, in which two of a billion lists are the same with a probability below 10^-20.

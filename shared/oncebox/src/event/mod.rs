@@ -54,7 +54,3 @@ pub use message::Message;
 pub(crate) use origin::{BusCopy, Origin};
 pub(crate) use sameness::is_other_content;
 pub use trace::TraceContext;
-
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use crate::deprecated::event::*;

@@ -4,8 +4,6 @@ use std::fmt;
 
 use uuid::Uuid;
 
-use super::identity::to_hex;
-
 /// A span in a trace, in the format of [W3C Trace Context](https://www.w3.org/TR/trace-context/), which needs no
 /// tracing backend.
 ///
@@ -69,13 +67,13 @@ impl TraceContext {
     /// Returns the trace id: 32 hexadecimal digits.
     #[must_use]
     pub fn trace_id(&self) -> String {
-        to_hex(&self.trace.to_be_bytes())
+        hex::encode(self.trace.to_be_bytes())
     }
 
     /// Returns the span id: 16 hexadecimal digits.
     #[must_use]
     pub fn span_id(&self) -> String {
-        to_hex(&self.span.to_be_bytes())
+        hex::encode(self.span.to_be_bytes())
     }
 
     pub(super) fn new(trace: u128, span: u64, flags: u8) -> Option<Self> {

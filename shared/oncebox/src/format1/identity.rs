@@ -8,7 +8,7 @@ use crate::dynamodb::attributes::{Attributes, strings};
 use crate::event::{Envelope, bounded_key};
 
 pub(super) const BODY_HASH: &str = "body_hash";
-pub(crate) const CONTENT_HASH: &str = "content_hash";
+pub(super) const CONTENT_HASH: &str = "content_hash";
 
 /// The hash of an event's type and of the exact bytes of its data.
 #[derive(Debug, Clone, Copy)]
@@ -41,7 +41,7 @@ fn unique_id(id: &str) -> Option<String> {
 }
 
 /// Converts the key that [`Envelope::key`] returns.
-pub(crate) fn event_key(key: &str) -> String {
+fn event_key(key: &str) -> String {
     key.split_once('#').and_then(|(_source, id)| unique_id(id)).unwrap_or_else(|| key.to_owned())
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn row_key(pk: &str) -> Item {
 }
 
 /// Converts `{api}#{client}#{Idempotency-Key}` to the primary key of an idempotent request.
-pub(crate) fn request_key(pk: &str) -> Item {
+pub(super) fn request_key(pk: &str) -> Item {
     let (api, request) = pk.split_once('#').unwrap_or_default();
     strings([("pk", request), ("sk", &api.replace("%23", "#").replace("%25", "%"))])
 }

@@ -18,6 +18,6 @@ mod identity;
 mod rows;
 mod store;
 
-pub(crate) use identity::{BodyHash, CONTENT_HASH, event_key, is_key_of, quarantine_key, request_key, row_key};
-pub(crate) use rows::{StoredCall, copy, upgrade_quarantined};
+pub(crate) use identity::{BodyHash, is_key_of, quarantine_key, row_key};
+pub(crate) use rows::{StoredCall, upgrade_quarantined};
 pub(crate) use store::{Mirror, detect, inbox, mirror};

@@ -79,7 +79,7 @@ pub(crate) fn upgrade_quarantined(mut row: Item) -> Item {
 }
 
 /// Copies attributes to other names. An existing value stays, because a later update has written it.
-pub(crate) fn copy<const N: usize>(row: &mut Item, names: [(&str, &str); N]) {
+pub(super) fn copy<const N: usize>(row: &mut Item, names: [(&str, &str); N]) {
     for (from, to) in names {
         if let Some(value) = row.get(from).cloned() {
             row.entry(to.to_owned()).or_insert(value);

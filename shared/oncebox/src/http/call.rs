@@ -24,9 +24,6 @@ const REDIRECT: &str = "redirects are not followed, so check the URL, the path a
 pub struct HttpCall {
     pub(crate) plan: Plan,
     pub(crate) provider: Option<String>,
-    /// Scheme and host of a request of the first release, which has a whole URL.
-    #[debug(skip)]
-    pub(crate) origin: Option<String>,
     pub(super) max_response: usize,
     not_executed: Vec<u16>,
 }
@@ -51,7 +48,6 @@ impl HttpCall {
         Self {
             plan: Plan::new(request, idempotency),
             provider: None,
-            origin: None,
             max_response: 64 * 1024,
             not_executed: Vec::new(),
         }

@@ -73,7 +73,7 @@
 //! other deliveries of the event are retried later.
 
 mod call;
-pub(crate) mod provider;
+mod provider;
 mod send;
 mod transport;
 

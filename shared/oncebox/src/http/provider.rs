@@ -52,9 +52,9 @@ pub struct Provider {
 /// ```
 #[derive(Clone, PartialEq, Eq, derive_more::Debug)]
 pub struct Config {
-    pub(crate) table: String,
+    table: String,
     #[debug(skip)]
-    pub(crate) url: Url,
+    url: Url,
 }
 
 impl Config {
@@ -63,12 +63,9 @@ impl Config {
     /// * `{name}_URL`, to which the paths of requests are added, and which must begin with `https://`, except on this
     ///   machine.
     /// * `{name}_ALLOW_HTTP`: `on` allows `http://` on other machines (default: `off`).
-    ///
-    /// The deprecated names `REMOTE_TABLE` and `{name}_PLAIN_HTTP` work too.
     #[must_use]
     pub fn read(reader: &mut Reader, name: &str) -> Self {
-        let plain_http = reader.switch(&format!("{name}_PLAIN_HTTP"), false);
-        let allow_http = reader.switch(&format!("{name}_ALLOW_HTTP"), plain_http);
+        let allow_http = reader.switch(&format!("{name}_ALLOW_HTTP"), false);
         let url = reader.string(&format!("{name}_URL"));
         let url = parse_url(&url, allow_http).unwrap_or_else(|problem| {
             if !url.is_empty() {
@@ -76,11 +73,7 @@ impl Config {
             }
             placeholder()
         });
-        let table = match reader.optional("REMOTE_TABLE") {
-            Some(table) => reader.parse_or("PENDING_CALLS_TABLE", table),
-            None => reader.string("PENDING_CALLS_TABLE"),
-        };
-        Self { table, url }
+        Self { table: reader.string("PENDING_CALLS_TABLE"), url }
     }
 
     /// Returns the provider, without credentials.
@@ -99,7 +92,7 @@ impl Provider {
         Ok(Self::without_credentials(table.into(), parse_url(url, false)?, transport))
     }
 
-    pub(crate) fn without_credentials(table: Arc<str>, url: Url, transport: Arc<dyn Transport>) -> Self {
+    fn without_credentials(table: Arc<str>, url: Url, transport: Arc<dyn Transport>) -> Self {
         let credentials: Credentials = Arc::new(|| Box::pin(future::ready(Ok(HeaderMap::new()))));
         Self { table, name: None, url, transport, credentials, pick_reason: Arc::new(|_| None) }
     }
@@ -173,7 +166,7 @@ impl Provider {
     }
 }
 
-pub(crate) fn parse_url(text: &str, allow_http: bool) -> Result<Url, &'static str> {
+fn parse_url(text: &str, allow_http: bool) -> Result<Url, &'static str> {
     let url = Url::parse(text.trim()).map_err(|_| "it is not a URL")?;
     let is_local = url.host_str().is_some_and(|host| {
         let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
@@ -193,7 +186,7 @@ pub(crate) fn parse_url(text: &str, allow_http: bool) -> Result<Url, &'static st
 }
 
 /// Replaces an invalid URL until the reader reports it.
-pub(crate) fn placeholder() -> Url {
+fn placeholder() -> Url {
     #[allow(clippy::expect_used, reason = "a constant")]
     Url::parse("https://provider.invalid").expect("a valid URL")
 }

@@ -17,7 +17,7 @@ use crate::inbox_row;
 /// Characters of a key.
 const MAX_KEY: usize = 255;
 /// Bytes of a stored response.
-pub(crate) const MAX_RESPONSE: usize = 16 * 1024;
+const MAX_RESPONSE: usize = 16 * 1024;
 /// Bytes of a router's stored response, with its head. An item can have 400 KB.
 pub(crate) const MAX_ROUTER_RESPONSE: usize = 256 * 1024;
 
@@ -36,7 +36,7 @@ pub(crate) const MAX_ROUTER_RESPONSE: usize = 256 * 1024;
 /// # Ok::<(), oncebox::inbox::InvalidIdempotencyKey>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct IdempotencyKey(pub(crate) String);
+pub struct IdempotencyKey(String);
 
 /// An invalid `Idempotency-Key` header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

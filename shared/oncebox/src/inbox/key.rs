@@ -12,7 +12,7 @@ use super::receipt::Receipt;
 use crate::dynamodb::attributes::{Attributes, number, string};
 use crate::dynamodb::{CancelCode, CancelReason, Item, WriteError};
 use crate::event::Envelope;
-use crate::format1::BodyHash;
+use crate::format1::{self, BodyHash};
 use crate::inbox_row::{self, NOT_REDONE};
 
 /// Records that a consumer has processed an event, with a conditional write in the same transaction as the effect.
@@ -48,6 +48,7 @@ pub struct InboxKey {
     event: Arc<Envelope>,
     processed_at: i64,
     expires_at: i64,
+    has_format_1: bool,
 }
 
 /// Why a transaction with an [`InboxKey`] failed.
@@ -89,10 +90,26 @@ impl InboxKey {
     /// Creates the key like [`new`](Self::new), for a table with its own key and TTL names.
     ///
     /// It is one row, so it does not find a row that was written before a change to the layout
-    /// [`Spread`](super::InboxLayout::Spread).
+    /// [`Spread`](super::InboxLayout::Spread), or one in an inbox that the table [replaces](InboxTable::replacing_format_1).
     #[must_use]
     pub fn in_table(table: InboxTable, consumer: &str, envelope: &Envelope, now: Timestamp, window: Duration) -> Self {
         Self::of_shared(table, consumer, Arc::new(envelope.clone()), now, window)
+    }
+
+    /// Creates the key like [`new`](Self::new), for an inbox of stored format 1, whose `pk` is the event and whose `sk` is
+    /// the consumer. The other constructors do not find the rows of such a table.
+    ///
+    /// While you replace that inbox, put the keys of both tables into each transaction, and let both
+    /// [`explain`](Self::explain) a failure. The event is a duplicate if one of them says so.
+    #[must_use]
+    pub fn in_format_1(
+        table: impl Into<String>,
+        consumer: &str,
+        envelope: &Envelope,
+        now: Timestamp,
+        window: Duration,
+    ) -> Self {
+        Self { has_format_1: true, ..Self::new(table, consumer, envelope, now, window) }
     }
 
     pub(crate) fn of_shared(
@@ -110,6 +127,7 @@ impl InboxKey {
             event,
             processed_at: now.as_millisecond(),
             expires_at: occurred_at.max(now).as_second().saturating_add(window),
+            has_format_1: false,
         }
     }
 
@@ -126,6 +144,9 @@ impl InboxKey {
     /// Returns the primary key of the row.
     #[must_use]
     pub fn item_key(&self) -> Item {
+        if self.has_format_1 {
+            return format1::row_key(&self.pk);
+        }
         let mut key = self.table.item_key(&self.pk);
         self.table.rows().convert(&mut key);
         key
@@ -158,6 +179,9 @@ impl InboxKey {
         ];
         let mut put = self.table.put(&self.pk, self.expires_at, attributes)?;
         self.table.rows().convert(&mut put.item);
+        if self.has_format_1 {
+            put.item.extend(self.item_key());
+        }
         put.item.extend(receipt.map(|receipt| (inbox_row::RECEIPT.to_owned(), string(receipt.to_json()))));
         put.item.extend(mark.map(|mark| (inbox_row::RESTORE.to_owned(), number(mark))));
         if let Some(mark) = mark.filter(|_| is_redo) {
@@ -175,6 +199,10 @@ impl InboxKey {
     /// Explains why the transaction failed, where `index` is the position of this key's action.
     #[must_use]
     pub fn explain(&self, error: &WriteError, index: usize) -> TransactionFailure {
+        // If the table lacks the sort key of format 1, the row that exists can be that of another consumer.
+        if self.has_format_1 && error.item(index).is_some_and(|row| row.get("sk") != self.item_key().get("sk")) {
+            return TransactionFailure::Rejected;
+        }
         // An existing key decides, whatever stopped the other actions.
         if error.condition_failed(index) { self.compare(error.item(index)) } else { TransactionFailure::new(error) }
     }

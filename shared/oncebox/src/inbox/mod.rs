@@ -34,7 +34,7 @@ mod table;
 #[cfg(feature = "consumer")]
 pub(crate) use age::{RaisedWindow, remembered_days, row_lifetime, too_old};
 pub use idempotency::{IdempotencyKey, IdempotentRequest, InvalidIdempotencyKey};
-pub(crate) use idempotency::{MAX_RESPONSE, MAX_ROUTER_RESPONSE, RepeatedRequest, StoredResponse};
+pub(crate) use idempotency::{MAX_ROUTER_RESPONSE, RepeatedRequest, StoredResponse};
 pub use key::{InboxKey, TransactionFailure};
 pub use layout::InboxLayout;
 pub(crate) use layout::make_plain;
@@ -43,10 +43,6 @@ pub(crate) use retention::{DEFAULT_WINDOW_DAYS, days};
 pub use retention::{InboxWindowTooShort, Retention};
 pub(crate) use spans::{Loss, whole_seconds};
 pub use table::InboxTable;
-
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use crate::deprecated::inbox::*;
 
 /// Returns what is wrong with the name of a consumer or an API.
 ///

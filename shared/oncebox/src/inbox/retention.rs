@@ -3,7 +3,6 @@ use std::time::Duration;
 use crate::config::Reader;
 
 pub(crate) const DEFAULT_WINDOW_DAYS: u16 = 90;
-const FIRST_RELEASE_QUEUE_DAYS: u16 = 4;
 
 /// How long messages and keys are kept, in days.
 ///
@@ -65,7 +64,7 @@ impl Retention {
     #[must_use]
     pub fn read(reader: &mut Reader) -> Self {
         let default = Self::default();
-        let mut retention = Self {
+        let retention = Self {
             inbox: reader.parse_or("INBOX_WINDOW_DAYS", default.inbox),
             queue: reader.parse_or("QUEUE_RETENTION_DAYS", default.queue),
             dead_letter_queue: reader.parse_or("DLQ_RETENTION_DAYS", default.dead_letter_queue),
@@ -73,11 +72,6 @@ impl Retention {
             replay: reader.parse_or("REPLAY_WINDOW_DAYS", default.replay),
             quarantine: reader.parse_or("QUARANTINE_WINDOW_DAYS", default.quarantine),
         };
-        // Only the first release needs `QUEUE_URL`. Its settings stay valid with its default.
-        let mut is_set = |name| reader.optional::<String>(name).is_some();
-        if retention.check().is_err() && is_set("QUEUE_URL") && !is_set("QUEUE_RETENTION_DAYS") {
-            retention.queue = FIRST_RELEASE_QUEUE_DAYS;
-        }
         if let Err(too_short) = retention.check() {
             reader.report("INBOX_WINDOW_DAYS", too_short);
         }
@@ -107,23 +101,4 @@ impl Retention {
 
 pub(crate) fn days(days: u16) -> Duration {
     Duration::from_secs(u64::from(days) * 86_400)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_shortest_window_of_the_first_release_is_valid_only_with_its_settings() {
-        for (names, is_valid) in
-            [(&["QUEUE_URL"][..], true), (&[], false), (&["QUEUE_URL", "QUEUE_RETENTION_DAYS"], false)]
-        {
-            let mut reader = Reader::new(move |name| match name {
-                "INBOX_WINDOW_DAYS" => Some("61".to_owned()),
-                _ => names.contains(&name).then(|| "14".to_owned()),
-            });
-            let retention = Retention::read(&mut reader);
-            assert_eq!(reader.finish(retention).is_ok(), is_valid, "{names:?}");
-        }
-    }
 }

@@ -165,11 +165,6 @@ pub enum CommitError {
         #[source]
         source: WriteError,
     },
-    /// `Unavailable`, for an outbox with a `Store` of the first release.
-    #[doc(hidden)]
-    #[allow(deprecated)]
-    #[error("nothing was written: DynamoDB did not accept the transaction")]
-    Busy { waited: Duration, source: crate::store::TransactError },
 }
 
 redacted_debug!(CommitError);
@@ -177,9 +172,9 @@ redacted_debug!(CommitError);
 impl Outbox {
     /// Writes events to `table`, all with the same CloudEvents `source`, such as `/shop/order-api`.
     #[must_use]
-    pub fn new(database: impl Into<Database>, table: impl Into<Arc<str>>, source: impl Into<Arc<str>>) -> Self {
+    pub fn new(database: Database, table: impl Into<Arc<str>>, source: impl Into<Arc<str>>) -> Self {
         Self {
-            database: database.into(),
+            database,
             table: table.into(),
             timers: None,
             source: source.into(),
@@ -294,7 +289,7 @@ impl Outbox {
         }
 
         if let Err(unconfirmed) = self.send(&mut commit, deadline).await {
-            return self.explain_failure(commit, unconfirmed, deadline);
+            return self.explain_failure(commit, unconfirmed);
         }
 
         // The transaction is committed, so nothing below may fail the caller.
@@ -369,14 +364,13 @@ impl Outbox {
         &self,
         PreparedCommit { actions, intents, business_writes, event_ids, request, .. }: PreparedCommit<'_>,
         UnconfirmedCommit { error, is_in_doubt, has_false_guard }: UnconfirmedCommit,
-        deadline: Deadline,
     ) -> Result<CommitOutcome, CommitError> {
         // After a doubt, a later refusal does not replace the error `OutcomeUnknown`. Only a cancellation does.
         debug_assert!(!is_in_doubt || matches!(error, WriteError::Cancelled(_) | WriteError::OutcomeUnknown { .. }));
         let reasons = match error {
             WriteError::Cancelled(reasons) => reasons,
             WriteError::Rejected { .. } => return Err(CommitError::Rejected(error)),
-            WriteError::Unavailable { .. } => return Err(self.unavailable(error, deadline)),
+            WriteError::Unavailable { .. } => return Err(CommitError::Unavailable(error)),
             WriteError::OutcomeUnknown { .. } => return Err(CommitError::OutcomeUnknown { event_ids, source: error }),
         };
 
@@ -402,7 +396,7 @@ impl Outbox {
         }
         // A conflict or throttling hides whether the conditions were true.
         if reasons.is_empty() || reasons.iter().any(|reason| reason.code.is_temporary()) {
-            return Err(self.unavailable(WriteError::Cancelled(reasons), deadline));
+            return Err(CommitError::Unavailable(WriteError::Cancelled(reasons)));
         }
         match reasons.iter().position(|reason| reason.code == CancelCode::ConditionalCheckFailed) {
             Some(index) if index < business_writes => {
@@ -411,14 +405,6 @@ impl Outbox {
             }
             _ => Err(CommitError::Rejected(WriteError::Cancelled(reasons))),
         }
-    }
-
-    pub(super) fn unavailable(&self, error: WriteError, deadline: Deadline) -> CommitError {
-        if self.database.has_first_api {
-            let waited = self.commit_timeout.saturating_sub(deadline.remaining(self.database.now()));
-            return CommitError::Busy { waited, source: error.into() };
-        }
-        CommitError::Unavailable(error)
     }
 
     /// Returns why the routes of this deployment cannot publish an event, if they have none for it.

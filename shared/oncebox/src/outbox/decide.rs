@@ -95,7 +95,7 @@ impl Outbox {
     ) -> Result<T, NotDecided<E>> {
         let database = &self.database;
         let deadline = Deadline::after(database.now(), self.commit_timeout);
-        let unavailable = |error| NotDecided::Commit(self.unavailable(error, deadline));
+        let unavailable = |error| NotDecided::Commit(CommitError::Unavailable(error));
         // What the last attempt has read itself, and the tables of its false guards.
         let (mut attempt, mut outdated) = (0, None::<(Seen, Vec<String>)>);
         let logged = read_log::len();

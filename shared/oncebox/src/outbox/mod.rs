@@ -59,7 +59,3 @@ pub(crate) use escape::escaped_for_sns;
 pub use routes::Routes;
 pub(crate) use row::{Row, names};
 pub use transaction::Transaction;
-
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use crate::deprecated::outbox::*;

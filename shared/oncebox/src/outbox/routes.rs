@@ -27,7 +27,7 @@ use crate::dynamodb::{MAX_ITEM_BYTES, item_bytes};
 /// # Ok::<(), oncebox::outbox::InvalidRoutes>(())
 /// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Routes(pub(crate) BTreeMap<String, Vec<Destination>>);
+pub struct Routes(BTreeMap<String, Vec<Destination>>);
 
 impl Routes {
     /// Returns the destinations of an event, or an empty list if it has no route.

@@ -10,6 +10,7 @@ use serde_json::value::RawValue;
 
 use super::Destination;
 use crate::config::{parse_value, trim};
+use crate::event::lenient::without_bom;
 use crate::json;
 
 const SHAPE: &str = "routes must be a JSON object of lists, such as {\"Order\": [\"arn:aws:sns:…\"]}; a destination is an \
@@ -17,7 +18,7 @@ const SHAPE: &str = "routes must be a JSON object of lists, such as {\"Order\": 
 
 /// Returns the destinations by the name of their route, or what is wrong.
 pub(super) fn parse(json: &str) -> Result<BTreeMap<String, Vec<Destination>>, String> {
-    let Members(lists) = serde_json::from_str(json.trim_start_matches('\u{feff}')).map_err(|error| {
+    let Members(lists) = serde_json::from_str(without_bom(json)).map_err(|error| {
         // Only an error of the syntax never quotes the text, which can have a URL with a password.
         if error.is_data() { SHAPE.to_owned() } else { format!("{error}; {SHAPE}") }
     })?;

@@ -86,8 +86,8 @@ impl Timer {
 impl Timers {
     /// Uses the timers table `table`.
     #[must_use]
-    pub fn new(database: impl Into<Database>, table: impl Into<Arc<str>>) -> Self {
-        Self { database: database.into(), table: table.into() }
+    pub fn new(database: Database, table: impl Into<Arc<str>>) -> Self {
+        Self { database, table: table.into() }
     }
 
     /// Returns at most `limit` timers, and at most 200, the soonest first. The list comes from an index, so a timer of the

@@ -26,7 +26,3 @@ pub(crate) use message::{Age, SEVERAL_EVENTS};
 pub use message::{QuarantinedMessage, Reason};
 pub(crate) use message_row::{MessageRow, StoredProgress};
 pub(crate) use table::truncate;
-
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use crate::deprecated::quarantine::*;

@@ -82,7 +82,7 @@ impl LargeText {
 /// The quarantine table, with the string keys `pk` and `sk`, and an index `by_owner` on `owner` and `last_failed_at`.
 #[derive(Debug, Clone)]
 pub struct Quarantine {
-    pub(crate) database: Database,
+    pub(super) database: Database,
     pub(crate) table: Arc<str>,
 }
 

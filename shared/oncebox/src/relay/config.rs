@@ -34,8 +34,6 @@ impl Config {
     /// needs neither `QUARANTINE_TABLE` nor `ROUTES`.
     #[must_use]
     pub fn read(reader: &mut Reader) -> Self {
-        // The name of the setting in the first release.
-        let grace = reader.parse_or("SWEEP_GRACE_SECONDS", 300);
         let timers = read_timers(reader);
         let publishes = timers.is_none();
         Self {
@@ -44,7 +42,7 @@ impl Config {
             quarantine_table: if publishes { reader.string("QUARANTINE_TABLE") } else { String::new() },
             routes: publishes.then(|| reader.parse("ROUTES")).flatten().unwrap_or_default(),
             keep_days: reader.parse_or("OUTBOX_KEEP_DAYS", 0),
-            sweep_after: Duration::from_secs(reader.parse_or("SWEEP_AFTER_SECONDS", grace)),
+            sweep_after: Duration::from_secs(reader.parse_or("SWEEP_AFTER_SECONDS", 300)),
             region: reader.optional("AWS_REGION"),
             timers,
         }
@@ -91,12 +89,6 @@ fn read_timers(reader: &mut Reader) -> Option<(String, Duration)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_age_can_have_its_name_of_the_first_release() {
-        let mut reader = Reader::new(|name| (name == "SWEEP_GRACE_SECONDS").then(|| "7".to_owned()));
-        assert_eq!(Config::read(&mut reader).sweep_after.as_secs(), 7);
-    }
 
     #[test]
     fn an_invalid_age_or_route_is_an_error_and_not_the_default() {

@@ -44,7 +44,3 @@ pub use publisher::{OutboundMessage, PublishError, Publisher};
 pub use relay::{Relay, serve};
 pub use sweep::Swept;
 pub use sweeper::{Sweeper, serve_sweeper};
-
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use crate::deprecated::relay::*;

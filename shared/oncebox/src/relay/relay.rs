@@ -44,8 +44,8 @@ const REMOVE_TIME: Duration = Duration::from_millis(400);
 /// ```
 #[derive(Debug, Clone)]
 pub struct Relay {
-    pub(crate) sender: Sender,
-    pub(crate) table: OutboxTable,
+    pub(super) sender: Sender,
+    pub(super) table: OutboxTable,
     routes: Arc<Routes>,
     outages: Outages,
 }
@@ -83,13 +83,7 @@ pub async fn serve(relay: Relay) -> Result<(), lambda_runtime::Error> {
 impl Relay {
     /// Publishes the rows of `table` to the destinations in `routes`.
     #[must_use]
-    pub fn new(
-        database: impl Into<Database>,
-        publisher: Arc<dyn Publisher>,
-        table: impl Into<Arc<str>>,
-        routes: Routes,
-    ) -> Self {
-        let database = database.into();
+    pub fn new(database: Database, publisher: Arc<dyn Publisher>, table: impl Into<Arc<str>>, routes: Routes) -> Self {
         Self {
             sender: Sender::new(database.clone(), publisher),
             table: OutboxTable::new(database, table.into(), "outbox-relay"),

@@ -35,8 +35,8 @@ const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(1900);
 
 /// Publishes rows.
 #[derive(Debug, Clone)]
-pub(crate) struct Sender {
-    pub(crate) database: Database,
+pub(super) struct Sender {
+    pub(super) database: Database,
     pub(super) publisher: Arc<dyn Publisher>,
     /// The id of a replay, which FIFO destinations need to accept a message again.
     pub(super) replay_id: Option<String>,

@@ -62,13 +62,7 @@ pub async fn serve_sweeper(sweeper: Sweeper) -> Result<(), lambda_runtime::Error
 impl Sweeper {
     /// Publishes the rows of `table` to the destinations in `routes`.
     #[must_use]
-    pub fn new(
-        database: impl Into<Database>,
-        publisher: Arc<dyn Publisher>,
-        table: impl Into<Arc<str>>,
-        routes: Routes,
-    ) -> Self {
-        let database = database.into();
+    pub fn new(database: Database, publisher: Arc<dyn Publisher>, table: impl Into<Arc<str>>, routes: Routes) -> Self {
         let settings = Settings {
             sender: Sender { arrival: Arrival::Swept, ..Sender::new(database.clone(), publisher) },
             table: OutboxTable::new(database, table.into(), "outbox-sweeper"),

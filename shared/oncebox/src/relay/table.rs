@@ -30,12 +30,12 @@ const ORDER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Removes published rows from the outbox table's backlog, moves rejected rows to quarantine, and stores which
 /// destinations have accepted the others.
 #[derive(Debug, Clone)]
-pub(crate) struct OutboxTable {
-    pub(crate) database: Database,
+pub(super) struct OutboxTable {
+    pub(super) database: Database,
     pub(super) name: Arc<str>,
     /// The owner of quarantined rows, and the name in metrics.
     pub(super) owner: Arc<str>,
-    pub(crate) quarantine: Option<Quarantine>,
+    pub(super) quarantine: Option<Quarantine>,
     /// How many days published rows are kept, or 0 to delete them.
     pub(super) keep_days: u16,
 }

@@ -42,7 +42,7 @@ where
     tracing_subscriber::registry().with(json_lines(writer)).with(filter(levels))
 }
 
-pub(crate) fn json_lines<S, W>(writer: W) -> impl Layer<S>
+fn json_lines<S, W>(writer: W) -> impl Layer<S>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     W: for<'a> MakeWriter<'a> + 'static,
@@ -74,7 +74,7 @@ pub fn log_panic(panic: &std::panic::PanicHookInfo<'_>) {
     }
 }
 
-pub(crate) fn filter(levels: &str) -> Targets {
+fn filter(levels: &str) -> Targets {
     let info = || Targets::new().with_default(LevelFilter::INFO);
     let wanted: Targets = if levels.trim().is_empty() { info() } else { levels.parse().unwrap_or_else(|_| info()) };
     let general = wanted.default_level().unwrap_or(LevelFilter::ERROR);

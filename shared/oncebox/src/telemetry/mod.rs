@@ -17,7 +17,7 @@
 
 mod aws_messages;
 #[cfg(feature = "aws")]
-pub(crate) mod logging;
+mod logging;
 mod metrics;
 mod mistakes;
 mod redact;
@@ -33,10 +33,6 @@ pub use redact::redacted_message;
 pub(crate) use redact::{RedactedError, redacted_debug, redacted_name};
 use targets::MISTAKES;
 pub use targets::{METRICS, SPANS};
-
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use crate::deprecated::telemetry::*;
 
 /// Logs the error of a start-up step, because the Lambda runtime reports only its first line, and returns the result.
 ///

@@ -19,8 +19,6 @@ const FULL_GROUP_DELIVERIES: u32 = 8;
 pub(in crate::consumer) struct RetryLimits {
     /// How long a failing message is retried.
     pub window: Duration,
-    /// The queue's `maxReceiveCount` in a program of the first release, which can end the window early.
-    pub last_delivery: Option<u32>,
     /// The queue's `maxReceiveCount`, if the consumer knows it.
     pub max_receive_count: Option<u32>,
     /// How long the queue keeps a message.
@@ -33,7 +31,7 @@ impl RetryLimits {
     /// Returns whether a message that has just failed was retried long enough.
     pub(in crate::consumer) fn is_exhausted(self, entry: &BatchEntry<'_>, gap: Option<Gap>, now: Timestamp) -> bool {
         // An event that waits is delivered more often, so its receives can end before the window.
-        let last = self.last_delivery.or(gap.and(self.max_receive_count));
+        let last = gap.and(self.max_receive_count);
         let is_last = last.is_some_and(|last| entry.record.receive_count() >= last);
         let stalled = gap.map(|gap| stalled_for(gap, entry.record.queued_for(now), now));
         let blocks_predecessor = self.is_full_group
@@ -48,7 +46,7 @@ impl RetryLimits {
 
     /// Returns whether even a message that advances must leave the queue now.
     pub(in crate::consumer) fn is_last_chance(self, entry: &BatchEntry<'_>, now: Timestamp) -> bool {
-        let last = self.last_delivery.or(self.max_receive_count).unwrap_or(SQS_MAX_RECEIVES);
+        let last = self.max_receive_count.unwrap_or(SQS_MAX_RECEIVES);
         self.expires_soon(entry, now) || entry.record.receive_count() >= last
     }
 
