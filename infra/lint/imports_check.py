@@ -1,7 +1,7 @@
-"""Fails if modules of the library import each other.
+"""Fails if modules of the library, or of the test kit, import each other.
 
 Every `use` and every path in the code counts as an import of the file that defines the name, whatever re-exports it. Within each
-folder, the files and subfolders must then import each other in one direction only. Comments, unit tests and `deprecated/` do not count.
+folder, the files and subfolders must then import each other in one direction only. Comments and unit tests do not count.
 """
 
 import re
@@ -11,7 +11,8 @@ from collections.abc import Iterator
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
-LIBRARY = Path(__file__).resolve().parents[2] / "shared/oncebox/src"
+SHARED = Path(__file__).resolve().parents[2] / "shared"
+CRATES = ("oncebox", "oncebox-testing")
 
 # The names of a path from the crate's root, such as ("outbox", "commit").
 Names = tuple[str, ...]
@@ -75,7 +76,7 @@ class Crate:
         for module, paths in self.paths.items():
             for path in paths:
                 home = self.home(module, path)
-                if home != module and module[-1:] != ("tests",) and "deprecated" not in module + home:
+                if home != module and module[-1:] != ("tests",):
                     yield module, home, path
 
 
@@ -103,9 +104,9 @@ def shown(module: Names) -> str:
 
 
 def main() -> int:
-    found = list(circles(LIBRARY))
-    for circle in found:
-        print("These modules import each other. Move what they share to a module below them.", *circle, sep="\n  ")
+    found = [(crate, circle) for crate in CRATES for circle in circles(SHARED / crate / "src")]
+    for crate, circle in found:
+        print(f"These modules of {crate} import each other. Move what they share to a module below them.", *circle, sep="\n  ")
     return int(bool(found))
 
 

@@ -31,13 +31,12 @@ class Circles(unittest.TestCase):
         files = {"a/mod.rs": "", "a/high.rs": "use crate::b::B;", "a/low.rs": "", "b.rs": "use crate::a::low::Low;"}
         self.assertEqual(steps(files), [{"a -> b", "b -> a"}])
 
-    def test_comments_tests_visibility_and_deprecated_code_do_not_count(self):
+    def test_comments_tests_and_visibility_do_not_count(self):
         not_imports = """/// See [`crate::a::A`].
 pub(in crate::a) const TEXT: &str = "crate::a::A";
-use crate::deprecated::Old;
 #[cfg(test)]
 mod tests {
     use crate::a::A;
 }
 """
-        self.assertEqual(steps({"a.rs": "use crate::b::B;", "b.rs": not_imports, "deprecated/mod.rs": "use crate::b::B;"}), [])
+        self.assertEqual(steps({"a.rs": "use crate::b::B;", "b.rs": not_imports}), [])

@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::given::{Given, Kit};
-use super::http::{HttpRequest, received};
+use super::http::{HttpRequest, received, to_json};
 use super::producer::Producer;
 use super::scenario::Scenario;
 use crate::publisher::MemoryPublisher;
@@ -134,11 +134,6 @@ impl Kit {
         parts.on_failed_request = Some(Arc::new(move |cause| last_cause.set(cause)));
         parts
     }
-}
-
-#[track_caller]
-pub(crate) fn to_json(value: impl Serialize) -> String {
-    serde_json::to_string(&value).expect("the value cannot be written as JSON")
 }
 
 /// Returns the Lambda event of a request through an HTTP API without an authorizer.

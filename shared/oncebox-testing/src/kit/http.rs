@@ -10,8 +10,6 @@ use percent_encoding::percent_decode_str;
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
-use super::function::to_json;
-
 /// A request to a router, for [`Scenario::when_requested`](crate::Scenario::when_requested) and
 /// [`Run::request`](crate::Run::request). It comes from an anonymous caller through an HTTP API, unless you change that.
 ///
@@ -238,4 +236,9 @@ pub(crate) fn received(result: Result<Value, Error>) -> Response {
             values.iter().filter_map(Value::as_str).fold(response, |response, value| response.with_header(name, value));
     }
     response
+}
+
+#[track_caller]
+pub(crate) fn to_json(value: impl Serialize) -> String {
+    serde_json::to_string(&value).expect("the value cannot be written as JSON")
 }

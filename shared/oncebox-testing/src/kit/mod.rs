@@ -14,10 +14,10 @@ mod scenario;
 mod tests;
 mod timers;
 
-pub(crate) use function::{http_response, post_request, to_json};
+pub(crate) use function::{http_response, post_request};
 pub use given::{Given, Kit};
 pub use http::HttpRequest;
-pub(crate) use http::received;
+pub(crate) use http::{received, to_json};
 pub use message::SqsMessage;
 pub(crate) use message::{SentMessage, batch};
 pub use producer::Producer;

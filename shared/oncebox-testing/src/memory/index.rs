@@ -8,16 +8,7 @@ use super::condition;
 use super::expression::Placeholders;
 use super::key::{KeyValue, MAX_KEY_BYTES};
 use super::rejection::Rejection;
-use super::table::{SAME_KEYS, Schema, Table};
-
-#[derive(Debug, Clone)]
-pub(super) struct Index {
-    pub(super) schema: Schema,
-    /// The attributes beside the keys, or `None` for all.
-    pub(super) projected: Option<Vec<String>>,
-    /// Whether a write with an invalid key for this index is refused. Tests of the library store damaged rows on purpose.
-    pub(super) is_checked: bool,
-}
+use super::table::{Index, SAME_KEYS, Schema, Table};
 
 impl Table {
     /// Returns the keys of the table or of one of its indexes.

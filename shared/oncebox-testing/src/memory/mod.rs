@@ -26,12 +26,11 @@ use futures::FutureExt;
 use futures::future::{self, BoxFuture};
 use oncebox::dynamodb::{Item, Page, Query, Store, StoreError, WriteError};
 
-pub(crate) use self::plain::first_difference;
 pub use self::table::{Change, StreamRecord};
+pub(crate) use self::value::first_difference;
 
-use self::index::Index;
 use self::rejection::Rejection;
-use self::table::{Schema, Table};
+use self::table::{Index, Schema, Table};
 use self::tables::Tables;
 use crate::items::text;
 use crate::time::PausedClock;

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::MemoryStore;
 use super::key::KeyValue;
-use super::value::normalize;
+use super::value::without_binary;
 
 impl MemoryStore {
     /// Puts a struct, a map or a `json!` object as an item. A key that is a list of bytes becomes binary.
@@ -75,15 +75,6 @@ impl MemoryStore {
     }
 }
 
-/// Returns the name of an attribute of `expected` that the stored `item` does not have with the same value.
-pub(crate) fn first_difference<'a>(item: &Item, expected: &'a Item) -> Option<&'a String> {
-    let differs = |name: &String, value| match normalize(value, 1) {
-        Ok(value) => item.get(name).is_none_or(|found| *found != value && without_binary(found) != value),
-        Err(_invalid) => true,
-    };
-    expected.iter().filter(|(name, value)| differs(name, value)).map(|(name, _)| name).min()
-}
-
 #[track_caller]
 fn read<T: DeserializeOwned>(table: &str, item: Item) -> T {
     // JSON has no binary values, so they become lists of bytes where `T` does not take them as they are.
@@ -91,18 +82,5 @@ fn read<T: DeserializeOwned>(table: &str, item: Item) -> T {
     match from_item(item.clone()).or_else(|_| from_item(as_lists())) {
         Ok(value) => value,
         Err(error) => panic!("an item of {table} is no {}: {error}; it is {item:?}", type_name::<T>()),
-    }
-}
-
-fn without_binary(value: &AttributeValue) -> AttributeValue {
-    let list = |bytes: &[u8]| AttributeValue::L(bytes.iter().map(|byte| AttributeValue::N(byte.to_string())).collect());
-    match value {
-        AttributeValue::B(bytes) => list(bytes.as_ref()),
-        AttributeValue::Bs(set) => AttributeValue::L(set.iter().map(|bytes| list(bytes.as_ref())).collect()),
-        AttributeValue::L(values) => AttributeValue::L(values.iter().map(without_binary).collect()),
-        AttributeValue::M(fields) => {
-            AttributeValue::M(fields.iter().map(|(name, value)| (name.clone(), without_binary(value))).collect())
-        }
-        other => other.clone(),
     }
 }

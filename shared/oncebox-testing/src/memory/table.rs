@@ -7,7 +7,6 @@ use aws_sdk_dynamodb::types::AttributeValue;
 use bigdecimal::ToPrimitive;
 use oncebox::dynamodb::{Item, Page};
 
-use super::index::Index;
 use super::key::{Key, KeyValue, have_same_types};
 use super::rejection::Rejection;
 
@@ -31,6 +30,15 @@ pub(super) struct Table {
     /// The key of the first item, whose types all keys must have.
     first_key: Option<Key>,
     pub(super) stream: Vec<StreamRecord>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Index {
+    pub(super) schema: Schema,
+    /// The attributes beside the keys, or `None` for all.
+    pub(super) projected: Option<Vec<String>>,
+    /// Whether a write with an invalid key for this index is refused. Tests of the library store damaged rows on purpose.
+    pub(super) is_checked: bool,
 }
 
 /// The names of the key attributes of a table or an index.

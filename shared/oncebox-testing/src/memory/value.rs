@@ -124,6 +124,28 @@ fn number_bytes(text: &str) -> usize {
     digits.trim_matches('0').len().div_ceil(2) + 1 + usize::from(text.starts_with('-'))
 }
 
+/// Returns the name of an attribute of `expected` that the stored `item` does not have with the same value.
+pub(crate) fn first_difference<'a>(item: &Item, expected: &'a Item) -> Option<&'a String> {
+    let differs = |name: &String, value| match normalize(value, 1) {
+        Ok(value) => item.get(name).is_none_or(|found| *found != value && without_binary(found) != value),
+        Err(_invalid) => true,
+    };
+    expected.iter().filter(|(name, value)| differs(name, value)).map(|(name, _)| name).min()
+}
+
+pub(super) fn without_binary(value: &AttributeValue) -> AttributeValue {
+    let list = |bytes: &[u8]| AttributeValue::L(bytes.iter().map(|byte| AttributeValue::N(byte.to_string())).collect());
+    match value {
+        AttributeValue::B(bytes) => list(bytes.as_ref()),
+        AttributeValue::Bs(set) => AttributeValue::L(set.iter().map(|bytes| list(bytes.as_ref())).collect()),
+        AttributeValue::L(values) => AttributeValue::L(values.iter().map(without_binary).collect()),
+        AttributeValue::M(fields) => {
+            AttributeValue::M(fields.iter().map(|(name, value)| (name.clone(), without_binary(value))).collect())
+        }
+        other => other.clone(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,6 +13,7 @@ mod platform;
 mod producers;
 mod queues;
 mod run;
+mod setup;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -20,20 +21,19 @@ mod topic;
 mod turns;
 
 use std::any::Any;
-use std::fmt::{self, Display};
+use std::fmt::Display;
 use std::panic::{self, AssertUnwindSafe};
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures::future::LocalBoxFuture;
-use oncebox::consumer::{Consumer, InvocationError, RecordResult};
-use oncebox::time::Deadline;
+use oncebox::consumer::Consumer;
 use oncebox::{Env, Function};
 
 pub use self::run::Run;
 pub use self::subscription::Subscription;
 
 use self::order::Order;
+use self::setup::{Deployment, Setup, Start};
 use crate::invocation::Crash;
 use crate::kit::{Given, Kit};
 
@@ -55,35 +55,16 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 #[must_use = "the test starts with .run(…)"]
 pub struct System {
-    /// Each run starts with a copy of its tables and settings.
-    given: Kit,
-    consumers: Vec<Rc<Deployment>>,
-    timeout: Duration,
+    setup: Setup,
     seeds: Option<Vec<u64>>,
     crashes: bool,
 }
 
-/// A consumer function with its queue.
-struct Deployment {
-    start: Start,
-    subscription: Subscription,
-}
-
-type Start = Box<dyn Fn(&Kit) -> Result<Rc<dyn Process>, String>>;
-
-/// A running [`Consumer`], whatever its state is.
-trait Process {
-    fn name(&self) -> &str;
-
-    fn process<'a>(&'a self, event: &'a str, deadline: Deadline) -> LocalBoxFuture<'a, BatchResult>;
-}
-
-type BatchResult = Result<Vec<RecordResult>, InvocationError>;
-
 impl Given {
     /// Starts the test of a whole system on these tables and settings.
     pub fn system(self) -> System {
-        System { given: self.kit, consumers: Vec::new(), timeout: DEFAULT_TIMEOUT, seeds: None, crashes: false }
+        let setup = Setup { given: self.kit, consumers: Vec::new(), timeout: DEFAULT_TIMEOUT };
+        System { setup, seeds: None, crashes: false }
     }
 }
 
@@ -106,16 +87,17 @@ impl System {
         subscription: impl Into<Subscription>,
     ) -> Self {
         let mut subscription = subscription.into();
-        subscription.is_fifo |= self.given.is_fifo;
+        subscription.is_fifo |= self.setup.given.is_fifo;
         let start: Start = Box::new(move |kit| Ok(Rc::new(build(kit).map_err(|error| error.to_string())?)));
-        self.consumers.push(Rc::new(Deployment { start, subscription }));
+        self.setup.consumers.push(Rc::new(Deployment { start, subscription }));
         self
     }
 
     /// Sets the timeout of every consumer function (default: 30 s). A queue delivers the messages of a crashed function
     /// again after six times as long.
-    pub fn timeout(self, timeout: Duration) -> Self {
-        Self { timeout, ..self }
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.setup.timeout = timeout;
+        self
     }
 
     /// Runs only the orders with these seeds, such as `[17]` to repeat a failure, or `0..1000` for a longer search.
@@ -176,7 +158,7 @@ impl System {
     fn run_once(&self, seed: u64, crash: Option<Crash>, test: &mut impl FnMut(&mut Run)) -> Run {
         // The library takes the random part of its delays from this generator.
         fastrand::seed(seed);
-        let mut run = match Run::start(self, Order::new(seed), crash) {
+        let mut run = match Run::start(&self.setup, Order::new(seed), crash) {
             Ok(run) => run,
             Err(problem) => panic!("{problem}"),
         };
@@ -203,20 +185,4 @@ impl System {
 fn message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("the test panicked")
-}
-
-impl<S: Clone + Send + Sync + 'static> Process for Consumer<S> {
-    fn name(&self) -> &str {
-        Consumer::name(self)
-    }
-
-    fn process<'a>(&'a self, event: &'a str, deadline: Deadline) -> LocalBoxFuture<'a, BatchResult> {
-        Box::pin(Consumer::process(self, event, deadline))
-    }
-}
-
-impl fmt::Debug for Deployment {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.subscription.fmt(f)
-    }
 }

@@ -12,9 +12,9 @@ use oncebox::time::Deadline;
 use super::failure::fail;
 use super::order::Order;
 use super::queues::{Queued, Ready, later};
+use super::setup::{Deployment, Process, Setup};
 use super::topic::Topic;
 use super::turns::Turns;
-use super::{Deployment, Process, System};
 use crate::invocation::{Gate, History};
 use crate::kit::{Kit, batch, outcome};
 
@@ -65,9 +65,9 @@ struct Finished {
 
 impl Platform {
     /// Starts the consumers of a system.
-    pub(super) fn start(system: &System, order: Order, kit: &Rc<Kit>, history: &Rc<History>) -> Result<Self, String> {
+    pub(super) fn start(setup: &Setup, order: Order, kit: &Rc<Kit>, history: &Rc<History>) -> Result<Self, String> {
         let mut consumers: Vec<(Rc<Deployment>, Rc<dyn Process>)> = Vec::new();
-        for (index, deployment) in system.consumers.iter().enumerate() {
+        for (index, deployment) in setup.consumers.iter().enumerate() {
             let process = (deployment.start)(kit)
                 .map_err(|error| format!("consumer {} of the system cannot be built: {error}", index + 1))?;
             if consumers.iter().any(|(_, other)| other.name() == process.name()) {
@@ -85,7 +85,7 @@ impl Platform {
             history: Rc::clone(history),
             topic: Topic::new(kit, history, subscribers.collect()),
             consumers,
-            timeout: system.timeout,
+            timeout: setup.timeout,
             order,
             next_firing: Timestamp::MIN,
             most_requests: 0,

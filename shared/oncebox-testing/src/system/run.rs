@@ -15,17 +15,17 @@ use oncebox::{Env, Error, Function};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::System;
 use super::failure::fail;
 use super::order::Order;
 use super::platform::{Platform, Racer};
 use super::producers::Client;
 use super::queues::later;
+use super::setup::Setup;
 use crate::invocation::{Crash, History};
 use crate::kit::{HttpRequest, Kit, SqsMessage, http_response, post_request, to_json};
 use crate::transport::ScriptedTransport;
 
-/// One run of a [`System`] test.
+/// One run of a [`System`](super::System) test.
 ///
 /// Consumers receive messages only during [`settle`](Self::settle), [`wait`](Self::wait) and [`race`](Self::race). Everything
 /// that the test has sent before can therefore arrive in any order.
@@ -225,10 +225,10 @@ impl Run {
         &self.kit
     }
 
-    pub(super) fn start(system: &System, order: Order, crash: Option<Crash>) -> Result<Self, String> {
-        let kit = Rc::new(system.given.copy());
+    pub(super) fn start(setup: &Setup, order: Order, crash: Option<Crash>) -> Result<Self, String> {
+        let kit = Rc::new(setup.given.copy());
         let history = Rc::new(History::new(kit.database(), crash));
-        let platform = Platform::start(system, order, &kit, &history)?;
+        let platform = Platform::start(setup, order, &kit, &history)?;
         Ok(Self { kit, history, platform, expected: Vec::new() })
     }
 

@@ -1,0 +1,53 @@
+//! What every run of a system starts with.
+
+use std::fmt;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures::future::LocalBoxFuture;
+use oncebox::consumer::{Consumer, InvocationError, RecordResult};
+use oncebox::time::Deadline;
+
+use super::subscription::Subscription;
+use crate::kit::Kit;
+
+#[derive(Debug)]
+pub(super) struct Setup {
+    /// Each run starts with a copy of its tables and settings.
+    pub(super) given: Kit,
+    pub(super) consumers: Vec<Rc<Deployment>>,
+    pub(super) timeout: Duration,
+}
+
+/// A consumer function with its queue.
+pub(super) struct Deployment {
+    pub(super) start: Start,
+    pub(super) subscription: Subscription,
+}
+
+pub(super) type Start = Box<dyn Fn(&Kit) -> Result<Rc<dyn Process>, String>>;
+
+/// A running [`Consumer`], whatever its state is.
+pub(super) trait Process {
+    fn name(&self) -> &str;
+
+    fn process<'a>(&'a self, event: &'a str, deadline: Deadline) -> LocalBoxFuture<'a, BatchResult>;
+}
+
+pub(super) type BatchResult = Result<Vec<RecordResult>, InvocationError>;
+
+impl<S: Clone + Send + Sync + 'static> Process for Consumer<S> {
+    fn name(&self) -> &str {
+        Consumer::name(self)
+    }
+
+    fn process<'a>(&'a self, event: &'a str, deadline: Deadline) -> LocalBoxFuture<'a, BatchResult> {
+        Box::pin(Consumer::process(self, event, deadline))
+    }
+}
+
+impl fmt::Debug for Deployment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.subscription.fmt(f)
+    }
+}
