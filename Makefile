@@ -30,7 +30,7 @@ CHECKS = $(sort $(shell grep -o '^check-[a-z0-9-]*' Makefile))
 help: ## list the targets
 	$(call group,Daily work,demo quick test fmt lint)
 	$(call group,More tests,test-rust test-all test-rest test-suites test-rules test-demo test-guides test-scripts)
-	$(call group,Other parts of .ci/run,lint-rust lint-scripts doc site validate cdk terraform)
+	$(call group,Other parts of .ci/run,lint-rust lint-scripts doc features site validate cdk terraform)
 	$(call group,Slow checks (see CONTRIBUTING.md),$(CHECKS) compat sim explore bench latency)
 	$(call group,Releases,version repository build-release package bundle picture)
 	$(call group,Tools,build watch demo-stop test-tools examples browser clean-local help)
@@ -152,7 +152,7 @@ lint-rust: export RUSTC_WORKSPACE_WRAPPER := clippy-driver
 lint-rust: export CLIPPY_ARGS := -Dwarnings
 lint-rust: ## check the format of the Rust sources, and run clippy
 	cargo fmt --all --check
-	rustfmt --edition 2024 --check tests/compat/*/*.rs
+	rustfmt --edition 2024 --check infra/lint/abort.rs
 	@# Not a prerequisite, which another target could have built without clippy.
 	$(MAKE) $(BUILT)
 	python3 infra/lint/rust_check.py clippy
@@ -172,7 +172,7 @@ infra/lint/node_modules/.package-lock.json: infra/lint/package-lock.json
 
 fmt: ## format the Rust sources
 	cargo fmt --all
-	rustfmt --edition 2024 tests/compat/*/*.rs
+	rustfmt --edition 2024 infra/lint/abort.rs
 
 doc: $(BUILT) ## build the API documentation, and compare the public API with its committed list
 	python3 infra/lint/rust_check.py doc
@@ -187,8 +187,12 @@ infra/site/node_modules/.package-lock.json: infra/site/package-lock.json
 	cd infra/site && npm ci --no-audit --no-fund
 	@touch $@
 
+.PHONY: features
+features: $(BUILT) ## check that each Cargo feature of the library compiles alone
+	cd infra/lint && python3 -m unittest features_test
+
 .PHONY: compat
-compat: $(BUILT) ## check that the programs and the data of earlier releases still work: QUICK=1 as in CI, ONLY=api|features|first|links|programs|stacks|stored|turns
+compat: $(BUILT) ## check that the newest release's programs and all stored data still work: QUICK=1 as in CI, ONLY=programs|stacks|stored|turns
 	$(VENV) emulator
 	cd tests/compat && ../../.local/emulator/bin/python -m unittest --verbose $(ONLY:%=test_%)
 

@@ -1,7 +1,7 @@
 """Compares the public API of the published crates with their committed lists, `public-api.txt`.
 
 It reads the HTML of rustdoc, because stable Rust has no other list. `make doc` runs it, and `--write` accepts the changes.
-The lists include the items that the documentation hides, because programs can use them too.
+The lists have only the items that the documentation shows. Hidden ones can change in any version.
 """
 
 import difflib
@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 SHARED = Path(__file__).resolve().parent
-DOCS = SHARED.parent / "target" / "public-api"
+DOCS = SHARED.parent / "target" / "doc"
 # What follows is the same for every type, or is on the page of another item.
 END = re.compile(r'<h2 id="(?:synthetic-implementations|blanket-implementations|implementors|foreign-impls|dyn-compatibility)"')
 DECLARATION = re.compile(r'<pre class="rust item-decl"><code>(.*?)</code></pre>', re.DOTALL)
@@ -45,8 +45,8 @@ def item(page: Path) -> list[str]:
     return lines + ([f"implements {', '.join(names)}"] if names else [])
 
 
-def public_api(crate: str, docs: Path = DOCS) -> str:
-    folder = docs / crate.replace("-", "_")
+def public_api(crate: str) -> str:
+    folder = DOCS / crate.replace("-", "_")
     # Pages of removed items stay in the folder, but not in this list.
     items = re.findall(r'<li><a href="([^"]+)">([^<]+)</a></li>', (folder / "all.html").read_text())
     blocks = [[path, *(f"    {line}".rstrip() for line in item(folder / page))] for page, path in items]

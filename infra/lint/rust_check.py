@@ -26,9 +26,6 @@ def doc() -> None:
     members = json.loads(run("cargo", "metadata", "--format-version=1", "--no-deps"))["packages"]
     documented = (each for each in members if each["name"] != LIBRARY.name and any(target["doc"] for target in each["targets"]))
     for_each((Package(Path(each["manifest_path"]).parent) for each in documented), document)
-    # For shared/public_api.py.
-    published = (LIBRARY, Package(ROOT / "shared" / "oncebox-testing"))
-    for_each(published, lambda package: package.document_all(ROOT / "target" / "public-api", today()))
 
 
 def clippy() -> None:

@@ -135,37 +135,15 @@ class Package:
         flags += (f"--crate-name={name}", "--crate-type=lib", f"--emit={emit}", f"-Cmetadata={out.name}")
         return crates | {self.name: self.compile(self.root, output, crates, *flags, tool=tool)}
 
-    def document_all(self, out: Path, crates: Crates) -> Path:
-        """Writes the library's rustdoc with its hidden items, which programs can use like any other.
-
-        It documents a copy without `#[doc(hidden)]`, because rustdoc's flag for this is unstable and moves items to other paths.
-        The result lacks the implementations of a trait that another crate hides. It is written again only after a change.
-        """
-        files = sorted([self.folder / "Cargo.toml", *(self.folder / "src").rglob("*.rs"), *crates.values()])
-        inputs = repr((sorted(self.enabled & self.features.keys()), [(str(file), file.stat().st_mtime_ns) for file in files]))
-        stamp = out / f"{self.name}.inputs"
-        if stamp.exists() and stamp.read_text() == inputs:
-            return out
-
-        with tempfile.TemporaryDirectory() as folder:
-            shutil.copy(self.folder / "Cargo.toml", folder)
-            for file in shutil.copytree(self.folder / "src", Path(folder, "src")).rglob("*.rs"):
-                file.write_text(file.read_text().replace("#[doc(hidden)]", ""))
-            copy = Package(Path(folder), *self.enabled)
-            copy.compile(copy.root, out, crates, f"--crate-name={self.name.replace('-', '_')}", "--cap-lints=allow", tool="rustdoc")
-        stamp.write_text(inputs)
-        return out
-
     def check(self, out: Path, crates: Crates, *flags: str, tool: str = "rustc") -> Crates:
         """Checks the library and the programs, as `cargo check` does."""
         crates = self.library(out, crates, *flags, link=False, tool=tool)
-        for main in [*self.folder.glob("src/main.rs"), *self.folder.glob("src/bin/*.rs")]:
-            self.compile(main, out / self.name / f"{main.stem}.rmeta", crates, *flags, "--emit=metadata", tool=tool)
+        self.check_programs(out, crates, *flags, tool=tool)
         return crates
 
-
-def functions(commit: str, *features: str) -> list[Package]:
-    return [Package(each.parent, *features) for each in sorted(sources(commit).glob("functions/*/Cargo.toml"))]
+    def check_programs(self, out: Path, crates: Crates, *flags: str, tool: str = "rustc") -> None:
+        for main in [*self.folder.glob("src/main.rs"), *self.folder.glob("src/bin/*.rs")]:
+            self.compile(main, out / self.name / f"{main.stem}.rmeta", crates, *flags, "--emit=metadata", tool=tool)
 
 
 @functools.cache
@@ -184,7 +162,7 @@ def binaries_of(commit: str) -> Path:
         function.compile(function.folder / "src" / "main.rs", folder / function.name, function.library(folder, crates))
 
     folder, crates = OUT / "released" / commit, released(commit)
-    for_each(functions(commit), build)
+    for_each((Package(each.parent) for each in sources(commit).glob("functions/*/Cargo.toml")), build)
     (folder / "examples").mkdir(exist_ok=True)
     shutil.copy(binaries_of_today() / "examples" / "provider", folder / "examples")
     return folder

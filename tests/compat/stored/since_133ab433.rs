@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use oncebox::config::Reader;
 use oncebox::consumer::Consumer;
-use oncebox::dynamodb::{Database, Item};
+use oncebox::dynamodb::Database;
 use oncebox::effect::{Change, Upsert};
 use oncebox::operations::{EnvParts, Wired};
 use oncebox::prelude::*;
@@ -17,7 +17,7 @@ use oncebox_testing::{
 };
 use serde_json::{Value, json};
 
-pub type Tables = BTreeMap<&'static str, Vec<Item>>;
+use crate::scenarios::Tables;
 
 const MINUTE: Duration = Duration::from_secs(60);
 /// The clock of both versions starts at the time of the backup.
@@ -44,7 +44,12 @@ struct Booked {
 }
 oncebox::event!(Booked = "Booked", aggregate "Booking", id id);
 
-pub async fn write() -> Tables {
+#[derive(serde::Deserialize)]
+struct Booking {
+    count: i64,
+}
+
+pub(crate) async fn write() -> Tables {
     let mut system = System::new();
     system.write_receipts().await;
     system.is_restored = true;
@@ -58,7 +63,7 @@ pub async fn write() -> Tables {
     ["inbox", "bookings"].map(|table| (table, system.memory.items(table))).into()
 }
 
-pub async fn open(tables: Tables) {
+pub(crate) async fn open(tables: Tables) {
     let system = System { is_restored: true, ..System::new() };
     for (table, row) in tables.into_iter().flat_map(|(table, rows)| rows.into_iter().map(move |row| (table, row))) {
         system.memory.put_item(table, row);
@@ -98,8 +103,8 @@ async fn book(event: Message<Value>, reads: Reads, is_restored: bool) -> Result<
         _ => (1, [1, 2]),
     };
     let (bookings, id) = (Table::new("bookings", ["id"]), item_of(event.id()));
-    let booking: Value = reads.get_item(&bookings, id).await?.unwrap();
-    let count = booking["count"].as_i64().unwrap() + step;
+    let booking: Booking = reads.get_item(&bookings, id).await?.unwrap();
+    let count = booking.count + step;
     let write = bookings.item(id).set("count", count).set("time", event.now().to_string());
     Ok(Effects::new().apply(write).emit(Booked { id: id.to_owned(), seats }))
 }
@@ -228,7 +233,7 @@ impl System {
         let wired = parts.wire(|env| env.router("api", axum::Router::new().fallback(answer))).await;
         let Wired::Producer(invoke) = wired.unwrap() else { panic!("a router is a producer") };
 
-        let request = HttpRequest::new("POST", target).key(&key.to_string()).body("application/json", body);
+        let request = HttpRequest::new("POST", target).key(key.to_string()).body("application/json", body);
         invoke(&json!(request.rest_api()).to_string()).await.unwrap()
     }
 }

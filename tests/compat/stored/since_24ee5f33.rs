@@ -1,7 +1,6 @@
 //! A system that writes what format 5 adds, and later continues from it: receipts and redone rows in the middle of a restore, the
 //! responses of a router, and page tokens that clients still have.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::AppendHeaders;
 use oncebox::config::Reader;
 use oncebox::consumer::Consumer;
-use oncebox::dynamodb::{Database, Item, List};
+use oncebox::dynamodb::{Database, List};
 use oncebox::http::Provider;
 use oncebox::operations::{EnvParts, Wired};
 use oncebox::prelude::*;
@@ -19,7 +18,7 @@ use oncebox_testing::{
 };
 use serde_json::{Value, json};
 
-pub type Tables = BTreeMap<&'static str, Vec<Item>>;
+use crate::scenarios::Tables;
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// The clock of both versions starts at 08:00.
@@ -33,7 +32,7 @@ struct Booked {
 }
 oncebox::event!(Booked = "Booked", aggregate "Booking", id id);
 
-pub async fn write() -> Tables {
+pub(crate) async fn write() -> Tables {
     let system = System::new();
     system.write_receipts().await;
     for (request, _) in requests() {
@@ -43,7 +42,7 @@ pub async fn write() -> Tables {
     ["inbox", "bookings", "lines", "clients"].map(|table| (table, system.memory.items(table))).into()
 }
 
-pub async fn open(tables: Tables) {
+pub(crate) async fn open(tables: Tables) {
     let system = System::new();
     for (table, rows) in &tables {
         rows.iter().for_each(|row| system.memory.put_item(table, row.clone()));

@@ -1,13 +1,12 @@
 //! A system that writes what format 7 adds, the marks of final discards, and later continues from it. It also leaves calls
 //! pending whose paths were written by hand.
 
-use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
 use oncebox::consumer::Consumer;
-use oncebox::dynamodb::{Database, Item};
+use oncebox::dynamodb::Database;
 use oncebox::http::Provider;
 use oncebox::operations::{Quarantine, final_discard};
 use oncebox::prelude::*;
@@ -15,7 +14,7 @@ use oncebox::time::Deadline;
 use oncebox_testing::{MemoryStore, ScriptedTransport, SqsBatch, database};
 use serde_json::{Value, json};
 
-pub type Tables = BTreeMap<&'static str, Vec<Item>>;
+use crate::scenarios::Tables;
 
 const MINUTE: Duration = Duration::from_secs(60);
 /// The id of an event, the path that its handler writes, and what the provider gets.
@@ -29,7 +28,7 @@ const PENDING: [(&str, &str, &str); 5] = [
 /// The id of an event, the status of its call without a key, and its verdict.
 const DISCARDED: [(&str, u16, &str); 2] = [("refused", 400, "permanent"), ("sent", 503, "unknown")];
 
-pub async fn write() -> Tables {
+pub(crate) async fn write() -> Tables {
     let system = System::new("first");
     for (id, _, target) in PENDING {
         system.transport.on_send(Response::new(503, ""));
@@ -44,7 +43,7 @@ pub async fn write() -> Tables {
     ["inbox", "pending-calls", "quarantine"].map(|table| (table, system.memory.items(table))).into()
 }
 
-pub async fn open(tables: Tables) {
+pub(crate) async fn open(tables: Tables) {
     let system = System::new("second");
     for (table, rows) in tables {
         rows.into_iter().for_each(|row| system.memory.put_item(table, row));

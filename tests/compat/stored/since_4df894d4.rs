@@ -1,13 +1,12 @@
 //! A system that writes what format 4 adds, and later continues from it: timers, named and discarded calls, the progress of a message with
 //! several events, and the counters of `Change`.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use oncebox::consumer::{Builder, Consumer, HandlerError};
 use oncebox::decode;
-use oncebox::dynamodb::{Database, Item};
+use oncebox::dynamodb::Database;
 use oncebox::effect::{Change, Effects};
 use oncebox::event::{Envelope, Message};
 use oncebox::http::{HttpCall, OnUnknown, Provider, Request, Response};
@@ -20,7 +19,7 @@ use oncebox_testing::{
 };
 use serde_json::{Value, json};
 
-pub type Tables = BTreeMap<&'static str, Vec<Item>>;
+use crate::scenarios::Tables;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const SEVERAL: &str = "first,second,third";
@@ -35,7 +34,7 @@ struct Overdue {
 }
 oncebox::event!(Overdue = "Overdue", aggregate "Account", id account);
 
-pub async fn write() -> Tables {
+pub(crate) async fn write() -> Tables {
     let system = System::new();
     system.write_timers().await;
     system.write_calls().await;
@@ -44,7 +43,7 @@ pub async fn write() -> Tables {
     ["timers", "inbox", "quarantine", "pending-calls", "items"].map(|table| (table, system.memory.items(table))).into()
 }
 
-pub async fn open(tables: Tables) {
+pub(crate) async fn open(tables: Tables) {
     let system = System::new();
     for (table, rows) in &tables {
         rows.iter().for_each(|row| system.memory.put_item(table, row.clone()));

@@ -1,14 +1,13 @@
 //! A system that writes what format 3 adds, and later continues from it: the identities of decoded events, an inbox in a table of the
 //! user, calls through a client, message attributes in quarantine, and markers with their own names.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use oncebox::call::{CallError, ClientCall, OnUnknown};
 use oncebox::consumer::{Builder, Consumer, HandlerError};
 use oncebox::decode::{self, Decoder, attribute};
-use oncebox::dynamodb::{Database, Item};
+use oncebox::dynamodb::Database;
 use oncebox::effect::{Effects, Upsert};
 use oncebox::event::{Envelope, Message};
 use oncebox::inbox::InboxTable;
@@ -17,13 +16,13 @@ use oncebox::time::Deadline;
 use oncebox_testing::{MemoryStore, SqsBatch, database, item, number, text};
 use serde_json::{Value, json};
 
-pub type Tables = BTreeMap<&'static str, Vec<Item>>;
+use crate::scenarios::Tables;
 
 const TIME: &str = "2027-01-15T07:59:00Z";
 const SEVERAL: &str = "first,second";
 const HOUR: Duration = Duration::from_secs(3600);
 
-pub async fn write() -> Tables {
+pub(crate) async fn write() -> Tables {
     let system = System::new();
     for (consumer, body) in system.writers() {
         assert_eq!(system.deliver(&consumer, &body).await, "applied", "{consumer:?}");
@@ -38,7 +37,7 @@ pub async fn write() -> Tables {
     ["inbox", "app", "quarantine", "pending-calls", "items"].map(|table| (table, system.memory.items(table))).into()
 }
 
-pub async fn open(tables: Tables) {
+pub(crate) async fn open(tables: Tables) {
     let system = System::new();
     for (table, rows) in &tables {
         rows.iter().for_each(|row| system.memory.put_item(table, row.clone()));

@@ -20,7 +20,7 @@ use oncebox_testing::{
 };
 use serde_json::json;
 
-pub type Tables = BTreeMap<&'static str, Vec<Item>>;
+use crate::scenarios::Tables;
 
 const TOPIC: &str = "arn:aws:sns:eu-central-1:000000000000:payments";
 const QUEUE: &str = "https://sqs.eu-central-1.amazonaws.com/000000000000/audit";
@@ -41,7 +41,7 @@ impl Event for Paid {
     }
 }
 
-pub async fn write() -> Tables {
+pub(crate) async fn write() -> Tables {
     let system = System::new();
     system.write_outbox().await;
     for consumer in system.writers() {
@@ -62,7 +62,7 @@ pub async fn write() -> Tables {
     ["outbox", "inbox", "quarantine", "pending-calls", "items"].map(|table| (table, system.memory.items(table))).into()
 }
 
-pub async fn open(tables: Tables) {
+pub(crate) async fn open(tables: Tables) {
     let system = System::with(&tables).await;
     system.open_quarantine().await;
     system.open_outbox().await;
@@ -77,7 +77,7 @@ pub async fn open(tables: Tables) {
 }
 
 /// Leaves a call whose result is unknown, and whose message an operator has discarded.
-pub async fn write_discarded_call() -> Tables {
+pub(crate) async fn write_discarded_call() -> Tables {
     let system = System::new();
     system.transport.on_send(ProviderResult::ResponseLost);
     let [_, unknown, _] = system.callers(true);
@@ -93,7 +93,7 @@ pub async fn write_discarded_call() -> Tables {
 }
 
 /// A copy of the discarded message makes no call, and waits in quarantine.
-pub async fn open_discarded_call(tables: Tables) {
+pub(crate) async fn open_discarded_call(tables: Tables) {
     let system = System::with(&tables).await;
     system.transport.on_send(Response::new(200, ""));
     let [_, unknown, _] = system.callers(true);

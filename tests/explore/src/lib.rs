@@ -37,7 +37,7 @@
 //!   steps call the library as the tool does.
 //! * A final discard meets one fault, or one copy between its requests. Its reads meet them only in the scenarios that
 //!   start in quarantine.
-//! * An earlier release is today's library without the answer to a final discard. `tests/compat` runs the real one.
+//! * An earlier release is today's library without the answer to a final discard.
 //! * Of two deliveries that overlap, a process is interrupted up to three times. One transaction can be late, meet a
 //!   conflict, lose its response, or be stopped by a crash.
 

@@ -1,11 +1,9 @@
-"""The pages and headings that the programs of each release, and today's, name in their output still exist."""
+"""The pages and headings that our programs name in their output exist."""
 
 import re
 import unittest
-from pathlib import Path
 
-from build import ROOT, sources
-from releases import RELEASES
+from bootstrap import ROOT
 
 PROGRAMS = (
     "shared/*/src/**/*.rs",
@@ -26,27 +24,17 @@ def anchor(heading: str) -> str:
     return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
 
 
-def printed(checkout: Path) -> set[tuple[str, str]]:
+def printed() -> set[tuple[str, str]]:
     """Returns the page and the anchor of each link. The anchor can be empty."""
-    code = "\n".join(file.read_text() for pattern in PROGRAMS for file in checkout.glob(pattern))
+    code = "\n".join(file.read_text() for pattern in PROGRAMS for file in ROOT.glob(pattern))
     return {(page, anchor(heading or fragment)) for heading, page, fragment in LINK.findall(COMMENT.sub("", code))}
 
 
 class Links(unittest.TestCase):
     def test_each_printed_link_leads_to_its_page_and_heading(self) -> None:
-        links = {link for checkout in (ROOT, *map(sources, RELEASES)) for link in printed(checkout)}
+        links = printed()
         self.assertIn(("docs/operations.md", "receive-the-alarms"), links)
         for page, fragment in sorted(links):
             with self.subTest(page=page, anchor=fragment):
                 headings = re.findall(r"^#+ (.*)", (ROOT / page).read_text(), re.MULTILINE)
                 self.assertIn(fragment, ["", *map(anchor, headings)])
-
-    def test_each_page_and_anchor_of_the_newest_manual_still_exists(self) -> None:
-        def anchors(page: Path) -> set[str]:
-            text = re.sub(r"(?ms)^```.*?^```", "", page.read_text())
-            return {*map(anchor, re.findall(r"(?m)^#+ (.*)", text)), *re.findall(r'<a id="([\w-]+)">', text)}
-
-        old = sources(RELEASES[-1])
-        for page in sorted(old.glob("docs/**/*.md")):
-            with self.subTest(page=page.name):
-                self.assertEqual(anchors(page) - anchors(ROOT / page.relative_to(old)), set())

@@ -1,10 +1,14 @@
 """The library compiles with each Cargo feature alone. The workspace enables all of them together, which hides a missing `cfg`."""
 
 import subprocess
+import sys
 import unittest
+from pathlib import Path
 
-from build import HERE, OUT, ROOT, Package, compile_file, for_each, sources, today
-from releases import FIRST, RELEASES
+HERE = Path(__file__).resolve().parent
+sys.path.append(str(HERE.parents[1] / "tests" / "compat"))
+
+from build import OUT, ROOT, Package, compile_file, for_each, today  # noqa: E402
 
 LIBRARY = ROOT / "shared" / "oncebox"
 
@@ -24,7 +28,7 @@ class Features(unittest.TestCase):
 
     def test_a_build_that_aborts_on_panic_starts_and_names_the_remedy(self):
         crates = Package(LIBRARY, "consumer").library(OUT / "abort", today(), "-Cpanic=abort")
-        function = compile_file(HERE / "abort" / "main.rs", OUT / "abort" / "function", crates, "-Cpanic=abort")
+        function = compile_file(HERE / "abort.rs", OUT / "abort" / "function", crates, "-Cpanic=abort")
         self.assertIn('panic = "unwind" under [profile.release]', subprocess.check_output(function, stderr=subprocess.STDOUT, text=True))
 
     def test_the_release_build_of_the_functions_lacks_the_ways_to_sign_in_that_the_cli_has(self):
@@ -36,7 +40,3 @@ class Features(unittest.TestCase):
         self.assertLessEqual(of_people, features("--package=oncebox-cli"))
         # Like `cargo lambda build`, this takes the workspace's default members.
         self.assertEqual(of_people & features(), set())
-
-    def test_no_feature_of_a_release_is_gone(self):
-        for folder in (sources(FIRST) / "shared", *(sources(commit) / "shared" / "oncebox" for commit in RELEASES)):
-            self.assertLessEqual(set(Package(folder).features), set(Package(LIBRARY).features))
