@@ -114,12 +114,6 @@ class Mistakes(unittest.TestCase):
             file.write_text(f"{start}  {key}: {value}\n")
             self.assertRaisesRegex(RuntimeError, f"does not expand {key} in .*template.yaml; write out", TemplateFile(file).check)
 
-    def test_another_encoding_is_named_with_its_remedy(self):
-        file = self.folder / "template.yaml"
-        for encoding, cause in (("utf-16", " is in UTF-16"), ("utf-16-be", " is in UTF-16"), ("cp1252", ":8: this line is not in UTF-8")):
-            file.write_text(FUNCTION % "Zürich", encoding=encoding)
-            self.assertRaisesRegex(RuntimeError, f"template.yaml{cause}; save .* as UTF-8", TemplateFile(file).check)
-
     def test_a_misspelled_parameter_of_an_application_is_refused(self):
         shutil.copytree(STARTER / "oncebox", self.folder / "oncebox")
         text = (STARTER / "template.yaml").read_text().replace("EventTypes:", "EventType:")

@@ -1,19 +1,29 @@
 """Reads the user's text files."""
 
-import codecs
 from pathlib import Path
 
+from yaml.reader import Reader, ReaderError
 
-class NotUtf8(RuntimeError):
+
+class NotText(RuntimeError):
     pass
 
 
-def read_text(file: Path) -> str:
-    content = file.read_bytes()
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) or b"\0" in content[:2]:
-        raise NotUtf8(f"{file} is in UTF-16; save it as UTF-8")
+class _Decoder(Reader):  # type: ignore[misc, unused-ignore]
+    """PyYAML's decoder, which reads UTF-8, and UTF-16 with the byte order mark that Windows PowerShell writes."""
+
+    def check_printable(self, data: str) -> None:
+        """Accepts every character, because not every file is YAML."""
+
+
+def decode(content: bytes, name: Path | str) -> str:
     try:
-        return file.read_text(encoding="utf-8-sig")
-    except UnicodeDecodeError as error:
-        line = error.object[: error.start].count(b"\n") + 1
-        raise NotUtf8(f"{file}:{line}: this line is not in UTF-8; save the file as UTF-8") from error
+        text: str = _Decoder(content).prefix(len(content))
+    except ReaderError as error:
+        line = content[: error.position].count(b"\n") + 1
+        raise NotText(f"{name}:{line}: this line is not in UTF-8; save the file as UTF-8") from error
+    return text.removeprefix("\ufeff").removesuffix("\0")  # the decoder keeps the mark, and ends the text with a zero
+
+
+def read_text(file: Path) -> str:
+    return decode(file.read_bytes(), file)

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from .clients import Clients
 from .emulator import REGION
+from .files import decode
 from .stack import Names
 from .terminal import say
 
@@ -67,9 +68,9 @@ def send(aws: Clients, names: Names, consumer: str, file: str) -> None:
     if consumer not in names.queues:
         raise RuntimeError(f"there is no queue of {consumer!r}; the template has {', '.join(sorted(names.queues))}")
     try:
-        body = (sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()).decode("utf-8-sig")
-    except (OSError, UnicodeError) as error:
-        raise RuntimeError(f"the message {file!r} cannot be read as text: {error}") from error
+        body = decode(sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes(), file)
+    except OSError as error:
+        raise RuntimeError(f"the message {file!r} cannot be read: {error}") from error
     queue = names.queues[consumer]
     fifo = {"MessageGroupId": "oncebox-dev", "MessageDeduplicationId": str(uuid.uuid4())} if queue.endswith(".fifo") else {}
     aws["sqs"].send_message(QueueUrl=queue, MessageBody=body, **fifo)

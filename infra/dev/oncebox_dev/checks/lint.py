@@ -5,8 +5,9 @@ import re
 import sys
 from contextlib import suppress
 from pathlib import Path
+from unittest.mock import patch
 
-from ..files import NotUtf8
+from ..files import NotText, read_text
 from ..template import Template
 from ..terminal import say, shortened
 from .public_urls import closed_urls
@@ -49,7 +50,7 @@ class TemplateFile:
             broken = [_finding(each.path, *found) for each in parts for found in broken_references(each.body, each.root)]
             template.binaries()  # reads the metadata of each function
             template.examples()
-        except NotUtf8:
+        except NotText:
             raise  # cfn-lint would name neither the file nor the cause
         except RuntimeError:
             if self._path.is_file():
@@ -86,11 +87,17 @@ def _lint(file: Path) -> tuple[list[str], list[str]]:
     """Returns the fatal findings, and the others."""
     # Imported here, because that takes a second, which the commands for a running project need not wait.
     from cfnlint.api import lint_file
+    from cfnlint.decode import cfn_json, cfn_yaml
 
     find_rules()
     fatal: list[str] = []
     others: list[str] = []
-    matches = lint_file(file, {"append_rules": ["oncebox_lint"]})
+    # cfn-lint opens the template and those that it nests by itself, and only as UTF-8.
+    with (
+        patch.object(cfn_yaml, "load", lambda name: cfn_yaml.loads(read_text(Path(name)), name)),
+        patch.object(cfn_json, "load", lambda name: cfn_json.loads(read_text(Path(name)))),
+    ):
+        matches = lint_file(file, {"append_rules": ["oncebox_lint"]})
     if any(each.rule.id == "E9138" for each in matches):
         # cfn-lint can report the same cycle once for each member, and without the remedy.
         matches = [each for each in matches if each.rule.id != "E3004"]
