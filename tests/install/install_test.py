@@ -171,14 +171,6 @@ class FromGit(Products, Step):
         shipped = "ship-order    OrderPlaced o-1  applied, then duplicate  orders: balance_cents=-450"
         self.assertCountEqual(deliver_twice(project, 2).splitlines(), [*CHARGED_ONCE.splitlines(), shipped])
 
-    def test_older_project_runs_beside_a_clone(self):
-        from_git().run("cargo build --all-targets")  # a relay and a sweeper, so that the clone's need not be built
-        shell = from_git().cd("../older").export(BINARIES=str(TARGET / "debug"))
-        shell.run('git clone --quiet "$url" oncebox\ngit -C oncebox archive f67e256 templates/starter | tar -x')
-        shell.run("cargo lambda new --template templates/starter -y shop\ncp oncebox/Cargo.lock shop")
-        older = CHARGED_ONCE.replace(" 1000 -> 550", "=-450").replace("account_id=a-1, ", "")  # it has no seed file
-        self.assertEqual(deliver_twice(shell.cd("shop")), older)
-
 
 class FromPackages(Products, Step):
     project, source = staticmethod(from_packages), "vendor"

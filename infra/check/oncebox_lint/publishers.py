@@ -41,7 +41,7 @@ def publisher_settings(system: System) -> Problems:
 
 @rule("I9134", "Scheduled runs must not pile up")
 def scheduled_runs(system: System) -> Problems:
-    """Only informational, because such runs lose nothing, and the templates of earlier releases lack the setting."""
+    """Only informational, because such runs lose nothing."""
     configured = {system.function(each.get("FunctionName")) for _, each in system.of("AWS::Lambda::EventInvokeConfig")}
     configured |= {name for name, each in system.functions() if "EventInvokeConfig" in each}
     swept = {name for outbox in system.tables("OUTBOX_TABLE") for name in sweepers(system, outbox)}

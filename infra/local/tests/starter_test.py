@@ -47,7 +47,7 @@ def create_workspace(project: Path = WORKSPACE / "shop") -> None:
 
 
 def install_runner(project: Path) -> None:
-    """Uses the runner of this clone, as older projects do. `make check-install` tests the installation with pip, which needs a network."""
+    """Uses the runner of this clone. `make check-install` tests the installation with pip, which needs a network."""
     runner = project / ".local" / "runner" / "bin" / "oncebox-dev"
     runner.parent.mkdir(parents=True)
     runner.write_text('#!/bin/sh\nexec python3 ../oncebox/infra/local/dev.py "$@"\n')
