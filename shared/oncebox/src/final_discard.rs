@@ -112,7 +112,7 @@ pub struct Event {
     /// Whether its handler applies events in sequence, so that the later events of its entity wait for this one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub blocks_successors: bool,
-    /// The sequence for which they wait. A consumer of 0.1.7 does not send it.
+    /// The sequence for which they wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sequence: Option<u64>,
 }

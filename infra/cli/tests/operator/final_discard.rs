@@ -227,7 +227,7 @@ async fn a_commit_that_is_not_confirmed_removes_and_records_nothing() {
     for (response, cause) in [
         (json!({"Err": {"cause": "applied", "error": "a copy was faster"}}), "a copy was faster"),
         (json!({"errorType": "Sandbox.Timedout"}), "may have been recorded; repeat the command"),
-        (json!({"batchItemFailures": []}), "releases before 0.1.7"),
+        (json!({"batchItemFailures": []}), "it is outdated"),
     ] {
         let removals = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&removals);
@@ -262,7 +262,8 @@ async fn a_call_after_the_preview_is_named_and_a_failed_removal_can_be_repeated(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_that_cannot_discard_finally_is_not_crashed_by_every_message() {
-    for (runtime, cause, limit) in [("python3.13", "in another language", 0), ("provided.al2023", "before 0.1.7", 8)] {
+    for (runtime, cause, limit) in [("python3.13", "in another language", 0), ("provided.al2023", "it is outdated", 8)]
+    {
         let invocations = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&invocations);
         let (shop, aws, _) = scripted(move |call, answer| {

@@ -174,6 +174,20 @@ async fn the_search_of_a_restore_has_the_result_of_one_invocation_at_a_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_that_does_not_say_what_its_events_write_is_not_restored() {
+    let shop = shop();
+    let aws = FakeAws::start(1, move |call, answer| {
+        script(&shop, call, answer);
+        for lost in answer.output.get_mut("Ok").and_then(Value::as_array_mut).into_iter().flatten() {
+            lost.as_object_mut().unwrap().remove("items");
+        }
+    });
+    let refused = aws.await.run(&["replay", "--restore", "--yes"]);
+    let error = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && error.contains("`items`; deploy it with the present release"), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_invocations_leave_half_of_the_capacity_of_the_inbox() {
     assert_eq!(run(&shop(), 1, 6000, Lambda::Reverses(3), RECONCILE).await.1.peak, 3);
 }

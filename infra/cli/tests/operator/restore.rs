@@ -174,7 +174,6 @@ async fn a_restore_brings_back_the_writes_names_what_is_lost_and_repeats_nothing
     let (status, held) = tool.json(&["replay", "--restore", "--yes"]);
     assert_eq!((status, &held["redone"]), (1, &json!(0)), "{held}");
     assert!(!held["warnings"].to_string().contains("-restored has no backups"), "{held}");
-    assert!(!held["warnings"].to_string().contains("0.1.2"), "{held}");
     let of_both = *column(&held["waiting"], "event_id").last().unwrap();
     for event in [column(&held["waiting"], "event_id")[0], of_both] {
         let trace = tool.json(&["trace", event]).1.to_string();

@@ -115,8 +115,8 @@ pub struct Answer {
     /// Whether it has made a call, whose writes only the response shows.
     #[serde(default)]
     pub(crate) has_call: bool,
-    /// What it has written or would write, as far as that is known.
-    #[serde(default)]
+    /// What it has written or would write, as far as that is known. It has no default, because a consumer that omits it
+    /// could undo later events unnoticed.
     pub(crate) items: Vec<Written>,
     /// The attributes of each of these writes, if they are known.
     #[serde(default)]

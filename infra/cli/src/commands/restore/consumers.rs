@@ -29,8 +29,6 @@ pub(super) struct Functions<'a> {
     pub(super) all: Vec<(&'a Function, Spans)>,
     pub(super) invoker: Invoker,
     progress: RefCell<Option<ProgressBar>>,
-    /// The consumers that have answered as version 0.1.2 does.
-    outdated: RefCell<BTreeSet<String>>,
 }
 
 impl<'a> Functions<'a> {
@@ -43,7 +41,7 @@ impl<'a> Functions<'a> {
             all.push((function, spans));
         }
         let invoker = Invoker::new(aws, &Vec::from_iter(all.iter().map(|(function, _)| *function))).await;
-        Ok(Self { aws, all, invoker, progress: RefCell::default(), outdated: RefCell::default() })
+        Ok(Self { aws, all, invoker, progress: RefCell::default() })
     }
 
     /// Returns the consumer that the operator has named, or an error if there is nothing to restore.
@@ -80,11 +78,6 @@ impl<'a> Functions<'a> {
         self.progress.take().inspect(ProgressBar::finish_and_clear);
         left.map_err(|failure| Failure::Failed(text!("{failure}; the same command continues the restore")))
     }
-
-    /// Returns the consumers that have answered as version 0.1.2 does, and forgets them.
-    pub(super) fn take_outdated(&self) -> BTreeSet<String> {
-        self.outdated.take()
-    }
 }
 
 impl Consumers for Functions<'_> {
@@ -95,15 +88,15 @@ impl Consumers for Functions<'_> {
         let (function, _) = function.ok_or_else(|| Failure::Failed(text!("there is no consumer {consumer}")))?;
         let request = serde_json::to_value(request).map_err(Failure::of("write the request"))?;
         let invoke = async || {
-            let answers: Result<Vec<Value>, String> =
+            let answers: Result<Value, String> =
                 dry_run::request_with(self.aws, Some(&self.invoker), function, &request, Some).await?;
             let answers =
                 answers.map_err(|problem| Failure::Failed(text!("{consumer} cannot redo its events: {problem}")))?;
-            if is_outdated(&answers) {
-                self.outdated.borrow_mut().insert(consumer.to_owned());
-            }
-            serde_json::from_value::<Vec<Answer>>(answers.into())
-                .map_err(Failure::of(format!("read the answer of {consumer}")))
+            serde_json::from_value::<Vec<Answer>>(answers).map_err(|error| {
+                Failure::Failed(text!(
+                    "could not read the answer of {consumer}: {error}; deploy it with the present release"
+                ))
+            })
         };
         let mut answers = invoke().await;
         for _ in 1..ATTEMPTS {
@@ -133,23 +126,5 @@ async fn check_inbox(aws: &Aws, function: &Function, backup: Timestamp) -> Resul
             wording::time(created)
         ))),
         _ => Ok(()),
-    }
-}
-
-/// Returns whether version 0.1.2 has given these answers.
-fn is_outdated(answers: &[Value]) -> bool {
-    answers.iter().any(|answer| answer.get("items").is_none())
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn an_answer_without_items_is_of_an_earlier_release() {
-        assert!(is_outdated(&[json!({"id": "e"})]));
-        assert!(!is_outdated(&[json!({"id": "e", "items": []})]) && !is_outdated(&[]));
     }
 }

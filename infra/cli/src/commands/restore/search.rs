@@ -26,7 +26,6 @@ use crate::tables::entity::text;
 use crate::tables::existing_keys;
 use crate::tables::kept_events::KeptEvents;
 use crate::tables::reader::Reader;
-use crate::text::text;
 
 /// The largest number of quarantined messages in one question to a consumer.
 const QUARANTINE_BATCH: usize = 100;
@@ -62,12 +61,6 @@ impl<'a> Search<'a> {
 
         report.losses.sort_by_key(|loss| loss.committed_at);
         restore.note_earlier_events(report.losses.iter_mut().map(|loss| &mut loss.write));
-        report.tables.warnings.extend(functions.take_outdated().into_iter().map(|consumer| {
-            text!(
-                "{consumer} runs version 0.1.2, whose redo can store other times and ids, and undo later events unnoticed; \
-                 deploy it with the present release first"
-            )
-        }));
         Ok((restore, replaced))
     }
 

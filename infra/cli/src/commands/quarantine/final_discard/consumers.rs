@@ -88,7 +88,7 @@ fn has_crashed(response: &Value) -> bool {
 
 fn outdated(function: &Function) -> Failure {
     Failure::Failed(text!(
-        "the function {} did not answer the final discard, as releases before 0.1.7 and other languages never do; deploy it with \
+        "the function {} did not answer the final discard, so it is outdated or in another language; deploy it with \
          the present release, or discard the message without --final",
         function.name
     ))
