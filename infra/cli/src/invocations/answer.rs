@@ -7,7 +7,7 @@ use crate::text::{Text, text};
 
 pub(super) const OUT_OF_TIME: &str = "its dry run ran out of time; try again, or increase the function's timeout";
 
-/// Released consumers report their deadline only in these words. A test holds them to the library's.
+/// Version 0.1.16 reports its deadline only in these words.
 const DEADLINE_PASSED: &str = "the deadline of the invocation passed";
 
 /// What a consumer would do with an event now.
@@ -19,6 +19,9 @@ pub(crate) struct Answer {
     /// Whether the event is a duplicate because of a final discard.
     #[serde(default, rename = "discarded")]
     pub(crate) is_discarded: bool,
+    /// Whether the deadline of the invocation has ended the event's dry run.
+    #[serde(default)]
+    out_of_time: bool,
 }
 
 /// The verdicts of the library, as a dry run means them.
@@ -60,11 +63,14 @@ impl Verdict {
 
 impl Answer {
     pub(super) fn none(error: String) -> Self {
-        Self { verdict: Verdict::NoAnswer, error, is_discarded: false }
+        Self { verdict: Verdict::NoAnswer, error, is_discarded: false, out_of_time: false }
     }
 
     pub(super) fn is_out_of_time(&self) -> bool {
-        self.verdict == Verdict::NotStarted || self.error == OUT_OF_TIME || self.error.starts_with(DEADLINE_PASSED)
+        self.out_of_time
+            || self.verdict == Verdict::NotStarted
+            || self.error == OUT_OF_TIME
+            || self.error.starts_with(DEADLINE_PASSED)
     }
 
     /// Returns whether the consumer did not get as far as a result or an error of the event.

@@ -23,7 +23,7 @@ const SEARCHED_MILLIS: i64 = 3 * 86_400_000;
 const MAX_PAGES: usize = 500;
 /// Failures that one search returns.
 const MAX_FOUND: usize = 1000;
-/// Released consumers mark these two lines only by their text. `tests/operator/several_events.rs` reads the library's.
+/// Version 0.1.16 has no field `message_quarantined`, and marks these two lines only by their text.
 const NOT_QUARANTINED: &str = "the message was not quarantined, so it is retried";
 const SEVERAL_QUARANTINED: &str = "the message is quarantined";
 /// Both lines have this word, and every failure has a field of this name.
@@ -64,6 +64,8 @@ struct Line {
     verdict: Option<String>,
     #[serde(default)]
     quarantined: bool,
+    /// Whether the write to the quarantine table has succeeded. Only the lines about that write have it.
+    message_quarantined: Option<bool>,
     #[serde(default)]
     spans: Vec<Span>,
     /// Where the JSON format of `tracing-subscriber` has everything except the spans.
@@ -241,14 +243,19 @@ impl Parser<'_> {
         }
 
         let id = line.event_id.as_ref().or(span.event_id.as_ref()).or(span.message_id.as_ref()).cloned();
-        match (line.message.as_deref(), id) {
-            (Some(NOT_QUARANTINED), Some(id)) => self.quarantine_errors.extend([(id, line.error?)]),
-            (Some(NOT_QUARANTINED), None) => {
+        let by_text = match line.message.as_deref() {
+            Some(NOT_QUARANTINED) => Some(false),
+            Some(SEVERAL_QUARANTINED) => Some(true),
+            _ => None,
+        };
+        match (line.message_quarantined.or(by_text), id) {
+            (Some(false), Some(id)) => self.quarantine_errors.extend([(id, line.error?)]),
+            (Some(false), None) => {
                 let rejected = self.rejected.take()?;
                 self.of_several = Some(FailedAttempt { fate: Fate::Retried, quarantine_error: line.error, ..rejected });
             }
-            (Some(SEVERAL_QUARANTINED), _) => (self.rejected, self.of_several) = (None, None),
-            (_, id) => return self.attempt(at, id?, line, span),
+            (Some(true), _) => (self.rejected, self.of_several) = (None, None),
+            (None, id) => return self.attempt(at, id?, line, span),
         }
         None
     }
@@ -293,6 +300,23 @@ mod tests {
         assert_eq!(pattern("0194-a"), r#""0194-a""#);
         assert_eq!(pattern("a\"order 7\\\u{1b}b"), r#""order 7""#);
         assert_eq!(pattern("\""), r#""error""#);
+    }
+
+    #[test]
+    fn a_write_to_quarantine_is_known_by_its_field_or_by_the_text_of_the_previous_release() {
+        let by_field = [r#""message_quarantined":false"#, r#""message_quarantined":true"#];
+        let by_text = [
+            r#""message":"the message was not quarantined, so it is retried""#,
+            r#""message":"the message is quarantined""#,
+        ];
+        for [failed, succeeded] in [by_field, by_text] {
+            let mut parser = Parser::default();
+            parser.read(1, r#"{"event_id":"e-1","verdict":"permanent","error":"closed"}"#);
+            parser.read(2, &format!(r#"{{{failed},"error":"denied"}}"#));
+            assert_eq!(parser.of_several.clone().unwrap().quarantine_error.unwrap(), "denied");
+            parser.read(3, &format!("{{{succeeded}}}"));
+            assert_eq!(parser.of_several, None);
+        }
     }
 
     #[test]

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use oncebox::consumer::{Consumer, HandlerError, Verdict};
+use lambda_runtime::{Context, LambdaEvent, Service};
+use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::effect::Effects;
 use oncebox::event::Message;
-use oncebox::time::{Clock, Deadline, SystemClock};
+use oncebox::time::{Clock, SystemClock};
 use oncebox_testing::{MemoryStore, number};
 use oncebox_tests::Paid;
+use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
 
 use crate::support::account::{Account, DAY, Event, now, time, topic};
@@ -57,14 +59,26 @@ async fn answer_after_deadline() -> Value {
     let consumer = Consumer::new("billing", database.clone()).inbox("inbox").on(never_ends).build().unwrap();
     let event = json!({"specversion": "1.0", "id": "1", "source": "api", "type": "Paid", "data": {"account": "a"}});
 
-    let verdicts = consumer.dry_run([&*event.to_string()], Deadline::after(database.now(), Duration::ZERO)).await;
-    let [verdict @ Verdict::Transient(error)] = &verdicts[..] else { panic!("{verdicts:?}") };
-    json!({"verdict": verdict.name(), "error": error})
+    let mut context = Context::default();
+    context.deadline = database.now().as_millisecond().try_into().unwrap();
+    let request = LambdaEvent::new(to_raw_value(&json!({"dry_run": [event.to_string()]})).unwrap(), context);
+    json!(consumer.into_service().call(request).await.unwrap())["dry_run"][0].take()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dry_run_that_runs_out_of_time_is_repeated_in_parts_or_named_as_unread() {
-    let late = answer_after_deadline().await;
+    let mut late = answer_after_deadline().await;
+    late["error"] = json!("in other words");
+    assert_repeated_in_parts(late).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_previous_release_says_only_in_words_that_it_ran_out_of_time() {
+    let error = "the deadline of the invocation passed before the commit";
+    assert_repeated_in_parts(json!({"verdict": "transient", "error": error})).await;
+}
+
+async fn assert_repeated_in_parts(late: Value) {
     let aws = FakeAws::start(4, move |call, answer| {
         if call.is("Scan", "outbox") {
             answer.output = page_of((0..9).map(|number| recent("Order#1", &format!("api#{number}"))));

@@ -93,6 +93,7 @@ async fn a_message_that_cannot_be_quarantined_is_called_retried_until_it_is_quar
     for (ids, named) in [("s2", "s2"), (SALES, "s4"), (GARBAGE, "m-1")] {
         let memory = MemoryStore::new();
         let log = deliver(&memory, ids, "no-such-table", 1).await;
+        assert!(log.iter().any(|line| line["message_quarantined"] == false), "{log:?}");
         let error = log.iter().rfind(|line| line["message"] == "record failed").unwrap()["error"].clone();
         let aws = busy_consumer(log).serve().await;
 
@@ -106,6 +107,7 @@ async fn a_message_that_cannot_be_quarantined_is_called_retried_until_it_is_quar
         assert!(story.contains(finding), "{story}");
 
         let repaired = deliver(&memory, ids, "quarantine", 2).await;
+        assert_eq!(repaired.iter().any(|line| line["message_quarantined"] == true), ids == SALES);
         aws.account().log.extend(repaired);
         let (_, told) = aws.tell("status");
         assert!(!told.contains("retrie") && !told.contains("could not write"), "{told}");

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::{Arc, Mutex};
 
+use futures::FutureExt;
 use futures::stream::{self, StreamExt};
 
 use super::apply::Processor;
@@ -26,13 +27,15 @@ pub(super) struct Forecast {
     pub(super) verdict: Verdict,
     /// Whether it is a duplicate because of a final discard.
     pub(super) is_discarded: bool,
+    /// Whether the deadline has ended its dry run.
+    pub(super) is_out_of_time: bool,
     /// Whether it has no handler, so that the verdict is that of advancing its item.
     is_ignored: bool,
 }
 
 impl From<Verdict> for Forecast {
     fn from(verdict: Verdict) -> Self {
-        Self { verdict, is_discarded: false, is_ignored: false }
+        Self { verdict, is_discarded: false, is_out_of_time: false, is_ignored: false }
     }
 }
 
@@ -99,9 +102,12 @@ impl Processor {
             Err(malformed) => return Verdict::Malformed(malformed.to_string()).into(),
         };
         let notes = ReceiptNotes::default();
-        let verdict = self.isolate(timer.clone(), Box::pin(self.dry_run_event(event, &notes, deadline))).await;
+        let mut is_finished = false;
+        let run = Box::pin(self.dry_run_event(event, &notes, deadline)).inspect(|_| is_finished = true);
+        let verdict = self.isolate(timer.clone(), run).await;
+        let is_out_of_time = !is_finished && timer.peek().is_some();
         let is_ignored = self.ignores(event);
-        Forecast { verdict, is_discarded: notes.is_discarded.into_inner(), is_ignored }
+        Forecast { verdict, is_discarded: notes.is_discarded.into_inner(), is_out_of_time, is_ignored }
     }
 
     async fn dry_run_event(&self, event: &Arc<Envelope>, notes: &ReceiptNotes, deadline: Deadline) -> Verdict {

@@ -69,7 +69,11 @@ impl Processor {
             1 => self.within(deadline, quarantine.add(&message, deadline)).await.map(drop),
             _ => self.within(deadline, quarantine.add_and_close(&message, deadline)).await,
         };
-        added.inspect_err(|error| tracing::error!(error, "the message was not quarantined, so it is retried")).is_ok()
+        added
+            .inspect_err(|error| {
+                tracing::error!(error, message_quarantined = false, "the message was not quarantined, so it is retried")
+            })
+            .is_ok()
     }
 
     /// Returns what a redrive must know about the age of the message.

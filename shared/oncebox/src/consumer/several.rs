@@ -77,7 +77,12 @@ impl Processor {
             let event = entry.events.get(position).and_then(|event| event.as_deref().ok());
             if self.quarantine(entry, event, reason, detail, self.quarantine_deadline(invocation)).await {
                 let message_id = entry.record.message_id.as_deref();
-                tracing::warn!(message_id, events = entry.events.len(), "the message is quarantined");
+                tracing::warn!(
+                    message_id,
+                    events = entry.events.len(),
+                    message_quarantined = true,
+                    "the message is quarantined"
+                );
                 result = RecordResult { quarantined: true, ..RecordResult::new(verdict) };
             }
         }

@@ -5,8 +5,8 @@
 //! `{"dry_run": [{"verdict": "applied"}, {"verdict": "too_old", "error": "…"}]}`
 //!
 //! For a decoder that reads message attributes, the request has SQS records instead of bodies. The answer for a message
-//! with several events also has `events`, with the count of each verdict. If the consumer runs out of time, the tool
-//! invokes it again with fewer events.
+//! with several events also has `events`, with the count of each verdict. An event for which the time ran out has
+//! `"out_of_time": true`, and the tool invokes the consumer again with fewer events.
 //!
 //! A duplicate has `"discarded": true` if an operator has discarded the event finally. An event without a handler can still have to
 //! advance the item of `Upsert::next`. It then has the verdict of that write, so that the tool finds it missing.
@@ -80,6 +80,8 @@ pub(super) struct DryRunAnswer {
     error: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     discarded: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    out_of_time: bool,
     /// How many events have each verdict, if the message has several.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     events: BTreeMap<&'static str, usize>,
@@ -126,8 +128,14 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
             for Forecast { verdict, .. } in forecasts.iter().filter(|_| forecasts.len() > 1) {
                 *events.entry(verdict.name()).or_default() += 1;
             }
-            let Forecast { verdict, is_discarded: discarded, .. } = of_message(forecasts);
-            DryRunAnswer { verdict: verdict.name(), error: verdict.error().map(str::to_owned), discarded, events }
+            let Forecast { verdict, is_discarded: discarded, is_out_of_time: out_of_time, .. } = of_message(forecasts);
+            DryRunAnswer {
+                verdict: verdict.name(),
+                error: verdict.error().map(str::to_owned),
+                discarded,
+                out_of_time,
+                events,
+            }
         });
         Some(ToolResponse::DryRun { dry_run: answers.collect() })
     }
