@@ -1,6 +1,7 @@
 //! Fits a table to the terminal, without breaking an id, a name or a command.
 
 use comfy_table::{ColumnConstraint, ContentArrangement, Width, presets};
+use unicode_width::UnicodeWidthStr;
 
 use crate::layout::{Layout, least_width};
 use crate::text::{Text, text};
@@ -51,7 +52,7 @@ impl Table {
 
     fn fit(&self, columns: &[&Column], layout: Layout) -> Vec<String> {
         let (wrapped, width) = (grid(columns, layout.width), layout.width.map_or(usize::MAX, usize::from));
-        if columns.len() <= 2 || wrapped.iter().all(|line| line.chars().count() <= width) {
+        if columns.len() <= 2 || wrapped.iter().all(|line| line.width() <= width) {
             return wrapped;
         }
 
@@ -80,7 +81,7 @@ impl Table {
 
 impl Column {
     fn longest_cell(&self) -> usize {
-        self.cells.iter().map(|cell| printable(cell).chars().count()).max().unwrap_or_default()
+        self.cells.iter().map(|cell| printable(cell).width()).max().unwrap_or_default()
     }
 
     fn full_width(&self) -> usize {

@@ -83,7 +83,8 @@ pub(crate) async fn the_printed_choice_books_a_pending_payment_without_a_second_
         }
         assert!(stored.contains_key("response_body") && call().await == stored);
 
-        std::fs::write(&file, FINAL_BODY).unwrap();
+        let as_powershell = Vec::from_iter(format!("\u{feff}{FINAL_BODY}").encode_utf16().flat_map(u16::to_le_bytes));
+        std::fs::write(&file, if order == "empty" { as_powershell } else { FINAL_BODY.into() }).unwrap();
         let completed = with_file("--yes");
         assert!(completed.status.success(), "{completed:?}");
         assert_eq!(call().await["response_body"].as_b().unwrap().as_ref(), FINAL_BODY.as_bytes());

@@ -220,7 +220,7 @@ async fn a_message_that_is_no_event_is_found_and_repaired(stack: &Stack, tool: &
     assert!(edited.contains("not valid JSON"), "{edited}");
     let large = vec![b'x'; 1024 * 1024 + 1];
     for (body, cause) in
-        [(&b""[..], "empty"), (b"\r\n", "empty"), (b"{\0}", "U+0000"), (b"\xff\xfe", "UTF-8"), (&large, "shorten")]
+        [(&b""[..], "empty"), (b"\r\n", "empty"), (b"{\0}", "U+0000"), (b"Z\xfcrich", "UTF-8"), (&large, "shorten")]
     {
         std::fs::write(&file, body).unwrap();
         let refused = tool.run(&["quarantine", "edit", id, "--yes", "--file", file.to_str().unwrap()]);
@@ -233,6 +233,12 @@ async fn a_message_that_is_no_event_is_found_and_repaired(stack: &Stack, tool: &
     std::fs::write(&file, format!("\u{feff}{event}")).unwrap();
     let (_, edited) = tool.json(&["quarantine", "edit", id, "--yes", "--file", file.to_str().unwrap()]);
     assert!(edited["done"] == 1 && edited["broken_json"] == 0, "{edited}");
+    let as_powershell = Vec::from_iter(format!("\u{feff}{event}\r\n").encode_utf16().flat_map(u16::to_le_bytes));
+    for same in [event.to_string().into_bytes(), as_powershell] {
+        std::fs::write(&file, same).unwrap();
+        let refused = tool.run(&["quarantine", "edit", id, "--yes", "--file", file.to_str().unwrap()]);
+        assert!(String::from_utf8_lossy(&refused.stderr).contains("the same as before"), "{refused:?}");
+    }
     let story = tool.text(&["trace", id]);
     assert!(story.contains("edited, not yet redriven") && !story.contains("quarantine edit"), "{story}");
     let redriven = tool.run(&["quarantine", "redrive", id, "mistyped", "--yes"]);

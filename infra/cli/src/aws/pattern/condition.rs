@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use serde_json::{Number, Value};
 
 use super::{Dialect, all, any};
@@ -28,8 +29,7 @@ pub(super) enum Text<'a> {
     SuffixIgnoringCase(&'a str),
     /// The literal parts between the stars.
     Wildcard(Vec<String>),
-    /// A network, and the length of its prefix in bits.
-    Cidr(IpAddr, u32),
+    Cidr(IpNet),
 }
 
 impl<'a> Condition<'a> {
@@ -85,11 +85,7 @@ impl<'a> Text<'a> {
             "suffix" => Some(Self::Suffix(text)),
             "equals-ignore-case" => Some(Self::EqualsIgnoringCase(text)),
             "wildcard" => literal_parts(text).map(Self::Wildcard),
-            "cidr" => {
-                let (network, length) = text.split_once('/')?;
-                let (network, length) = (network.parse().ok()?, length.parse().ok()?);
-                (length <= bits(network).1).then_some(Self::Cidr(network, length))
-            }
+            "cidr" => text.parse().ok().map(Self::Cidr),
             _ => None,
         }
     }
@@ -109,10 +105,7 @@ impl<'a> Text<'a> {
                 }
                 whole => whole == [text],
             },
-            Self::Cidr(network, length) => text.parse().is_ok_and(|address| {
-                let ((network, width), (address, address_width)) = (bits(*network), bits(address));
-                width == address_width && (network ^ address).checked_shr(width - length).unwrap_or(0) == 0
-            }),
+            Self::Cidr(network) => text.parse().is_ok_and(|address: IpAddr| network.contains(&address)),
         })
     }
 }
@@ -198,12 +191,4 @@ fn literal_parts(wildcard: &str) -> Option<Vec<String>> {
         }
     }
     Some(parts)
-}
-
-/// Returns an address as a number, and how many bits it has.
-fn bits(address: IpAddr) -> (u128, u32) {
-    match address {
-        IpAddr::V4(address) => (address.to_bits().into(), u32::BITS),
-        IpAddr::V6(address) => (address.to_bits(), u128::BITS),
-    }
 }

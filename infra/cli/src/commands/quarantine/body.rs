@@ -6,19 +6,13 @@ use serde::de::IgnoredAny;
 use crate::failure::Failure;
 use crate::text::text;
 
-pub(super) const BYTE_ORDER_MARK: char = '\u{feff}';
 /// The largest message with its attributes that any queue accepts. Source: `SendMessage` in the SQS API reference.
 const MAX_BYTES: usize = 1024 * 1024;
-
-/// Removes the byte order mark that an editor has added.
-pub(super) fn without_new_mark<'a>(old: &str, new: &'a str) -> &'a str {
-    if old.starts_with(BYTE_ORDER_MARK) { new } else { new.trim_start_matches(BYTE_ORDER_MARK) }
-}
 
 /// Refuses an edited message that is blank, or that no redrive could send.
 pub(super) fn check(QuarantinedMessage { body, attributes, .. }: &QuarantinedMessage) -> Result<(), Failure> {
     let refuse = |problem| Err(Failure::Usage(text!("nothing was done, because ") + problem));
-    if body.trim_start_matches(BYTE_ORDER_MARK).trim().is_empty() {
+    if body.trim().is_empty() {
         return refuse(text!("the new body is empty; to remove the message, discard it"));
     }
 
@@ -45,7 +39,8 @@ fn is_accepted(char: char) -> bool {
 
 /// Returns line and column of the mistake in a body that seems meant as JSON. A decoder can also accept other text.
 pub(super) fn json_mistake(old: &str, new: &str) -> Option<(usize, usize)> {
-    let [old, new] = [old, new].map(|body| body.trim_start_matches(BYTE_ORDER_MARK));
+    // A stored body can begin with a byte order mark, which consumers ignore.
+    let [old, new] = [old, new].map(|body| body.trim_start_matches('\u{feff}'));
     let is_meant = [old, new].iter().any(|body| body.trim_start().starts_with(['{', '[']));
     let error = serde_json::from_str::<IgnoredAny>(new).err().filter(|_| is_meant)?;
     Some((error.line(), error.column()))

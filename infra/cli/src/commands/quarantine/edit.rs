@@ -115,12 +115,11 @@ fn edited(
     original: &QuarantinedMessage,
 ) -> Result<QuarantinedMessage, Failure> {
     let mut message = original.clone();
-    let edited = match &arguments.file {
+    message.body = match &arguments.file {
         Some(file) => read_body(file)?,
         None if arguments.attributes.is_empty() => operator.edit(&message.body)?,
         None => message.body,
     };
-    message.body = body::without_new_mark(&original.body, &edited).to_owned();
 
     if !arguments.attributes.is_empty() && !message.destinations.is_empty() {
         return Err(Failure::Usage("an outbox row takes its message attributes from its body, so edit that".into()));
@@ -150,10 +149,14 @@ fn question(original: &QuarantinedMessage, edited: &QuarantinedMessage) -> Strin
     }
 }
 
-/// Reads the file with a new body.
+/// Reads the file with a new body. It is in UTF-8, or in the encoding that its byte order mark names.
 pub(crate) fn read_body(file: &Path) -> Result<String, Failure> {
     let bytes = fs::read(file).map_err(|error| Failure::Usage(text!("could not read {}: {error}", file.display())))?;
-    String::from_utf8(bytes).map_err(|_| Failure::Usage(text!("the new body is not UTF-8; save it in that encoding")))
+    let (body, _, has_errors) = encoding_rs::UTF_8.decode(&bytes);
+    if has_errors {
+        return Err(Failure::Usage(text!("the new body is neither UTF-8 nor UTF-16; save it as UTF-8")));
+    }
+    Ok(body.into_owned())
 }
 
 /// Returns the call of a message, unless `body` is known to be the same event. With another id, the event would call again,

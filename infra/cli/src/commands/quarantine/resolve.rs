@@ -9,7 +9,6 @@ use oncebox::http::Response;
 use oncebox::operations::{Entry, PendingCall, PendingCalls, Quarantine, Resolution};
 use oncebox::time::Deadline;
 
-use super::body::BYTE_ORDER_MARK;
 use super::done::{Done, EventName};
 use super::edit::read_body;
 use super::message::{TIMEOUT, pending_call, redrive, replay_for};
@@ -229,7 +228,7 @@ fn decide(
 
 /// Reads the body of a response. An empty file is refused, because a failed download leaves one.
 fn read_response(file: &Path) -> Result<String, Failure> {
-    let body = read_body(file)?.trim_start_matches(BYTE_ORDER_MARK).to_owned();
+    let body = read_body(file)?;
     let refuse = |problem| Err(Failure::Usage(text!("nothing was done, because {} ", file.display()) + problem));
     if body.trim().is_empty() {
         return refuse(text!("is empty; save the provider's body in it, or leave out --file if its response has none"));
@@ -238,4 +237,26 @@ fn read_response(file: &Path) -> Result<String, Failure> {
         return refuse(text!("has more than {MAX_BODY_BYTES} bytes; keep only the fields that the handler reads"));
     }
     Ok(body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_of_an_edit_or_a_response_has_the_same_body_in_each_encoding() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for body in ["{\n\"city\": \"Zürich 🏔\"}\n", "{\r\n\"city\": \"Zürich 🏔\"}\r\n"] {
+            let marked = format!("\u{feff}{body}");
+            let utf_16 = |order: fn(u16) -> [u8; 2]| Vec::from_iter(marked.encode_utf16().flat_map(order));
+            for bytes in [body.into(), marked.clone().into(), utf_16(u16::to_le_bytes), utf_16(u16::to_be_bytes)] {
+                std::fs::write(&file, bytes).unwrap();
+                assert_eq!([read_body(file.path()).unwrap(), read_response(file.path()).unwrap()], [body, body]);
+            }
+        }
+        for broken in [&b"Z\xfcrich"[..], b"\xff\xfe{\0}"] {
+            std::fs::write(&file, broken).unwrap();
+            assert!(read_response(file.path()).unwrap_err().to_string().contains("save it as UTF-8"));
+        }
+    }
 }
