@@ -3,10 +3,11 @@
 //! Sentences that go to a file or a pipe are not wrapped, so that scripts can search them.
 
 use comfy_table::Table;
+use unicode_width::UnicodeWidthStr;
 
 use crate::text::{Part, Text};
 
-/// Deep in a tree or on a narrow terminal, a line still gets this many characters.
+/// Deep in a tree or on a narrow terminal, a line still gets this many columns.
 const MIN_TEXT: usize = 20;
 
 #[derive(Debug, Clone, Copy)]
@@ -51,15 +52,15 @@ impl Layout {
     /// Lays out one command, or the words between two commands.
     fn fill_run(self, first: &str, further: &str, pieces: &[Piece]) -> String {
         let room =
-            |prefix: &str| self.width.map_or(usize::MAX, usize::from).saturating_sub(length(prefix)).max(MIN_TEXT);
+            |prefix: &str| self.width.map_or(usize::MAX, usize::from).saturating_sub(prefix.width()).max(MIN_TEXT);
         let text = String::from_iter(pieces.iter().map(|piece| piece.text.as_str()));
-        if length(&text) <= room(first) {
+        if text.width() <= room(first) {
             return format!("{first}{text}");
         }
 
         let (mut lines, mut prefix, mut line) = (Vec::new(), first, String::new());
         for Piece { text: piece, .. } in pieces {
-            let is_full = length(&line) + length(piece.trim_end()) > room(prefix);
+            let is_full = line.width() + piece.trim_end().width() > room(prefix);
             let is_break = is_full || line.ends_with("; ");
             if is_break && !line.is_empty() && !piece.trim().is_empty() {
                 lines.push(format!("{prefix}{}", std::mem::take(&mut line).trim_end()));
@@ -79,7 +80,7 @@ pub(crate) fn for_stderr(text: &Text) -> String {
 
 /// Returns the fewest columns to which a text can be wrapped.
 pub(crate) fn least_width(text: &Text) -> usize {
-    pieces(text).iter().map(|piece| length(piece.text.trim_end())).max().unwrap_or_default()
+    pieces(text).iter().map(|piece| piece.text.trim_end().width()).max().unwrap_or_default()
 }
 
 /// A word or a command, with the space after it.
@@ -103,15 +104,10 @@ fn pieces(text: &Text) -> Vec<Piece> {
             Part::Words(_) | Part::Caption(..) => shown.split_inclusive(' ').for_each(|word| add(word, false)),
             Part::Command(_) => add(&shown, true),
             Part::InBackticks(command) if command.has_values() => add(&command.line(), true),
-            Part::Comment(_) => {}
             Part::InBackticks(_) | Part::Unbroken(_) => add(&shown, false),
         }
     }
     pieces
-}
-
-fn length(text: &str) -> usize {
-    text.chars().count()
 }
 
 #[cfg(test)]
@@ -121,13 +117,19 @@ mod tests {
     use crate::text::text;
 
     #[test]
-    fn a_command_has_its_own_line_and_only_json_has_its_comment() {
+    fn a_command_has_its_own_line_and_no_comment() {
         let status = || Suggest::Status.within(&Options::NONE);
         for layout in [Some(80), None].map(|width| Layout { width }) {
             assert_eq!(layout.paragraph(&(text!("see: ") + status())), "see:\n  oncebox status");
             assert_eq!(layout.paragraph(&status().which("shows why")), "this shows why:\n  oncebox status");
         }
-        assert_eq!(serde_json::json!(status().which("shows why")), "oncebox status   # shows why");
+        assert_eq!(serde_json::json!(status().which("shows why")), "oncebox status");
+    }
+
+    #[test]
+    fn a_wide_character_takes_two_columns() {
+        let text = text!("注文番号 注文番号 注文番号");
+        assert_eq!(Layout { width: Some(20) }.paragraph(&text), "注文番号 注文番号\n  注文番号");
     }
 
     #[test]

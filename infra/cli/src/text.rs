@@ -3,12 +3,14 @@
 //! Join the parts with `+`, as in `text!("{name} is paused; run: ") + resume`. The terminal then gives the command a
 //! line of its own, and the page can offer to copy it. JSON has the line as one string.
 //!
-//! An interactive zsh passes a comment on as arguments. So people read a caption above the command, and only JSON has comments.
+//! An interactive zsh passes a comment on as arguments. So a command has a caption instead, which people read above it,
+//! and which JSON has in a field of its own.
 
 use std::cmp::Ordering;
 use std::fmt::{self, Debug, Display};
 use std::ops::Add;
 
+use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 
 use crate::shell::Command;
@@ -30,8 +32,6 @@ pub(crate) enum Part {
     Command(Command),
     /// What people read before the command. A step has a number.
     Caption(Option<usize>, String),
-    /// What JSON has after the command.
-    Comment(String),
     /// A command in the middle of a sentence. If it has values, the terminal still gives it a line of its own.
     InBackticks(Command),
     /// Something else that must not be wrapped, such as a command that was recorded.
@@ -47,9 +47,9 @@ impl Text {
         &self.0
     }
 
-    /// Returns the command, if the line has nothing else but its caption and its comment.
+    /// Returns the command, if the line has nothing else but its caption.
     pub(crate) fn as_command(&self) -> Option<&Command> {
-        let mut parts = self.0.iter().filter(|part| !matches!(part, Part::Caption(..) | Part::Comment(_)));
+        let mut parts = self.0.iter().filter(|part| !matches!(part, Part::Caption(..)));
         match (parts.next(), parts.next()) {
             (Some(Part::Command(command)), None) => Some(command),
             _ => None,
@@ -81,6 +81,12 @@ impl Text {
         Self::caption(&format!("OR {words}"))
     }
 
+    /// Returns the caption without its colon.
+    fn caption_alone(&self) -> Option<String> {
+        let caption = self.0.iter().find(|part| matches!(part, Part::Caption(..)))?;
+        Some(caption.shown().trim_end_matches(": ").to_owned())
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -91,14 +97,9 @@ impl Text {
 }
 
 impl Command {
-    /// Adds a comment for JSON. People do not see it, so the command also needs a caption.
-    pub(crate) fn comment(self, comment: &str) -> Text {
-        Text(vec![Part::Command(self), Part::Comment(comment.to_owned())])
-    }
-
-    /// Says what the command does, such as "shows the late timers", in both caption and comment.
+    /// Adds a caption that says what the command does, such as "shows the late timers".
     pub(crate) fn which(self, does: &str) -> Text {
-        Text::caption(&format!("this {does}")) + self.comment(does)
+        Text::caption(&format!("this {does}")) + self
     }
 
     pub(crate) fn in_backticks(self) -> Text {
@@ -151,7 +152,6 @@ impl Part {
         match self {
             Self::Caption(Some(step), words) => printable(&format!("{step}. {words}")),
             Self::Caption(None, words) => printable(words),
-            Self::Comment(_) => String::new(),
             Self::Words(_) | Self::Command(_) | Self::InBackticks(_) | Self::Unbroken(_) => printable(self),
         }
     }
@@ -164,7 +164,6 @@ impl Display for Part {
             Self::Words(text) | Self::Unbroken(text) => out.write_str(text),
             Self::Command(command) => out.write_str(&command.line()),
             Self::Caption(..) => Ok(()),
-            Self::Comment(comment) => write!(out, "   # {comment}"),
             Self::InBackticks(command) => write!(out, "`{}`", command.line()),
         }
     }
@@ -188,15 +187,32 @@ impl Serialize for Text {
     }
 }
 
-/// Writes the lines for JSON, without the commands that a person must complete.
-pub(crate) fn for_scripts<S: Serializer>(lines: &[Text], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(lines.iter().filter(|line| !line.as_command().is_some_and(Command::has_open_option)))
+/// Writes the field `next`, without the commands that a person must complete. If a line has a caption, `captions` has it at
+/// the same index.
+pub(crate) fn next_and_captions<S: Serializer>(lines: &[Text], serializer: S) -> Result<S::Ok, S::Error> {
+    let next = Vec::from_iter(lines.iter().filter(|line| !line.as_command().is_some_and(Command::has_open_option)));
+    let captions = Vec::from_iter(next.iter().map(|line| line.caption_alone()));
+
+    let mut fields = serializer.serialize_map(None)?;
+    fields.serialize_entry("next", &next)?;
+    if captions.iter().any(Option::is_some) {
+        fields.serialize_entry("captions", &captions)?;
+    }
+    fields.end()
+}
+
+/// Writes the fields `next` and `caption` of a single line.
+#[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
+pub(crate) fn next_and_caption<S: Serializer>(line: &Option<Text>, serializer: S) -> Result<S::Ok, S::Error> {
+    let fields =
+        [("next", line.as_ref().map(Text::to_string)), ("caption", line.as_ref().and_then(Text::caption_alone))];
+    serializer.collect_map(fields.into_iter().filter(|(_, value)| value.is_some()))
 }
 
 /// Texts are compared as they are printed, however they were joined.
 impl Ord for Text {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.to_string().cmp(&other.to_string())
+        self.to_string().cmp(&other.to_string()).then_with(|| self.caption_alone().cmp(&other.caption_alone()))
     }
 }
 

@@ -95,13 +95,18 @@ impl Conditional {
                 Text::step(2, "stop every copy, which cannot be undone") + command,
                 Text::step_by_hand(3, "do the work only after the discard has succeeded"),
             ],
-            (None, Some(save)) => vec![
-                Text::step(1, "save this output, because the body can be the only copy") + save,
-                Text::step(2, "remove it from quarantine") + command,
-            ],
+            (None, Some(save)) => save_and_remove(save, command),
             (None, None) => vec![command.into()],
         }
     }
+}
+
+/// Returns the steps of a discard that is not final.
+pub(crate) fn save_and_remove(save: Command, discard: Command) -> Vec<Text> {
+    vec![
+        Text::step(1, "save this output, because the body can be the only copy") + save,
+        Text::step(2, "remove it from quarantine") + discard,
+    ]
 }
 
 /// The replay that sends a consumer the selected events that it has not applied.
@@ -146,7 +151,7 @@ pub(crate) fn resume(consumer: &str, is_restored: bool, scope: &Options) -> Vec<
     if !is_restored {
         return vec![Text::caption(&format!("resume {consumer}")) + resume];
     }
-    let check = Suggest::RestoreDryRun.within(scope).comment("resume when no event is left to redo");
+    let check = Suggest::RestoreDryRun.within(scope);
     vec![
         Text::step(1, "check that no event is left to redo") + check,
         Text::step(2, &format!("resume {consumer}")) + resume,

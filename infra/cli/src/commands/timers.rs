@@ -66,6 +66,7 @@ pub(crate) struct List {
     /// The soonest first.
     pub(crate) timers: Vec<Shown>,
     pub(crate) has_more: bool,
+    #[serde(flatten, serialize_with = "crate::text::next_and_captions")]
     pub(crate) next: Vec<Text>,
 }
 
@@ -142,7 +143,7 @@ pub(crate) fn advice(timers: &[Shown], scope: &Options) -> Vec<Text> {
         next.push(Suggest::Doctor.within(scope).which("finds out why timers are late"));
     }
     if let Some(damaged) = timers.iter().find(|timer| timer.problem.is_some()) {
-        let show = Suggest::ShowTimers.of(&damaged.aggregate, scope).comment("then correct its row, or cancel it");
+        let show = Suggest::ShowTimers.of(&damaged.aggregate, scope);
         next.push(Text::caption("look at the damaged timer, and then correct its row or cancel it") + show);
     }
     next

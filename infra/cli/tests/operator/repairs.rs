@@ -247,7 +247,12 @@ async fn a_copy_of_a_discarded_event_is_discarded_again_before_anything_else() {
     plant(&mut account, Case::QuarantinedAgain, Event::new("e-1", "o-1"));
     let (_, trace) = account.serve().await.ask("trace e-1");
     assert!(trace["next"][0].as_str().unwrap().contains("discarded before"), "{trace}");
-    assert_eq!(trace["next"][1], "oncebox quarantine discard e-1 --consumer billing");
+    assert_eq!(trace["next"][1], "oncebox quarantine show e-1 --consumer billing --body --json");
+    assert_eq!(trace["next"][2], "oncebox quarantine discard e-1 --consumer billing");
+    assert_eq!(trace["next"][3], "oncebox quarantine redrive e-1 --consumer billing");
+    assert!(trace["captions"][0].is_null(), "{trace}");
+    assert_eq!(trace["captions"][2], "2. remove it from quarantine");
+    assert_eq!(trace["captions"][3], "OR send it back, but only if the event must be applied after all");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -73,7 +73,7 @@ pub(crate) struct Payload {
     /// What erasing it means, or why it is left.
     pub(crate) note: String,
     /// What to do about one that is left.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(flatten, serialize_with = "crate::text::next_and_caption")]
     pub(crate) next: Option<Text>,
 }
 
@@ -140,9 +140,7 @@ pub(crate) async fn run(
         for (payload, result) in results {
             match result {
                 Ok(()) => report.erased.push(payload),
-                Err(failure) => {
-                    report.left.push(payload.left(failure.to_string(), eraser.again("to continue", "continues")))
-                }
+                Err(failure) => report.left.push(payload.left(failure.to_string(), eraser.again("to continue"))),
             }
         }
     }
@@ -192,9 +190,8 @@ impl Eraser<'_> {
     }
 
     /// Returns the advice to repeat this command.
-    fn again(self, when: &str, comment: &str) -> Text {
-        Text::caption(&format!("erase again {when}"))
-            + Suggest::Erase.of(&self.entity.to_string(), &self.system.scope).comment(comment)
+    fn again(self, when: &str) -> Text {
+        Text::caption(&format!("erase again {when}")) + Suggest::Erase.of(&self.entity.to_string(), &self.system.scope)
     }
 }
 

@@ -27,7 +27,7 @@ impl Eraser<'_> {
             } else {
                 let note = "not published yet, so erasing it would lose the event";
                 let when = "after its events are published";
-                plan.left.push(payload.left(note, self.again(when, when)));
+                plan.left.push(payload.left(note, self.again(when)));
             }
         });
         found.await.map(drop).map_err(Failure::of(format!("read the outbox {table}")))

@@ -87,9 +87,7 @@ impl Eraser<'_> {
         let left = |note: String| {
             let show = Suggest::ShowBody.of(&payload.id, &system.scope);
             let caption = Text::caption("read this message, and edit or discard it if it has payload of the entity");
-            payload
-                .clone()
-                .left(note, caption + show.comment("then edit or discard it, if it has payload of the entity"))
+            payload.clone().left(note, caption + show)
         };
         let is_mentioned =
             |body: &str| entity.is_in(body) || message.attributes.values().any(|one| entity.is_in(&one.value));

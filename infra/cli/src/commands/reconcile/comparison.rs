@@ -42,6 +42,7 @@ pub(crate) struct Comparison {
     /// The one of these cautions that is about filters.
     pub(crate) caution: Option<&'static str>,
     pub(crate) conditional: Vec<Conditional>,
+    #[serde(flatten, serialize_with = "crate::text::next_and_captions")]
     pub(crate) next: Vec<Text>,
 }
 

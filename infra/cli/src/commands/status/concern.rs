@@ -18,6 +18,7 @@ pub(crate) struct Concern {
     pub(crate) finding: Finding,
     /// An event whose trace shows more.
     pub(crate) event_id: Option<String>,
+    #[serde(flatten, serialize_with = "crate::text::next_and_captions")]
     pub(crate) next: Vec<Text>,
 }
 

@@ -76,7 +76,7 @@ fn of_outbox(outbox: &Outbox, scope: &Options) -> Vec<Concern> {
     if let Some(event) = outbox.oldest_event.as_ref().filter(|_| age > USUAL_DELAY) {
         let text = outbox.backlog();
         let trace = Text::caption("this shows why the oldest event is not published")
-            + Suggest::Trace.of(&outbox.oldest_aggregate, scope).comment("shows why it is not published");
+            + Suggest::Trace.of(&outbox.oldest_aggregate, scope);
         let mut late = Concern { event_id: Some(event.clone()), ..Concern::warning(table, LATE, text, trace) };
         if age > MAX_BACKLOG_AGE {
             late.needs_person = true;
@@ -130,7 +130,7 @@ fn of_consumer(consumer: &Consumer, scope: &Options) -> Vec<Concern> {
     if consumer.crashes && !consumer.is_paused && consumer.waiting + in_progress > 0 {
         // Such a function logs no failed attempt, and SQS leaves its messages out of the queue's age.
         let text = format!("{name} cannot start, crashes or times out, and its queue has messages");
-        let next = Text::caption(&format!("this shows why {name} fails")) + read_log(consumer, "shows why");
+        let next = Text::caption(&format!("this shows why {name} fails")) + read_log(consumer);
         concerns.push(Concern::warning(name, "crashing", text, next));
     }
     if *in_progress >= MAX_IN_FLIGHT / 2 {
@@ -141,8 +141,7 @@ fn of_consumer(consumer: &Consumer, scope: &Options) -> Vec<Concern> {
     if let Some(times) = consumer.circuit_open.filter(|times| *times > 0 && consumer.waiting + in_progress > 0) {
         let times = count(times, "time");
         let text = format!("a circuit breaker of {name} held a call back {times} in the last {RATE_MINUTES} minutes");
-        let next = Text::caption("this names the provider, whose calls resume when it answers")
-            + read_log(consumer, "names the provider; calls resume when it answers");
+        let next = Text::caption("this names the provider, whose calls resume when it answers") + read_log(consumer);
         concerns.push(Concern::warning(name, "circuit open", text, next));
     }
     if let Some(conflicts) = consumer.conflicts.filter(|conflicts| *conflicts >= MANY_CONFLICTS) {
@@ -167,8 +166,8 @@ fn of_consumer(consumer: &Consumer, scope: &Options) -> Vec<Concern> {
     concerns
 }
 
-fn read_log(consumer: &Consumer, comment: &str) -> Text {
-    Command::read_log(&consumer.log_group, "1h").comment(comment)
+fn read_log(consumer: &Consumer) -> Command {
+    Command::read_log(&consumer.log_group, "1h")
 }
 
 fn deleted_queue(part: &str, MissingQueue { name, is_remote }: &MissingQueue) -> Option<Concern> {
@@ -191,10 +190,9 @@ fn dead_letters(consumers: &[Consumer]) -> Vec<Concern> {
         let parts: Vec<String> = consumers.iter().map(|consumer| consumer.name.clone()).collect();
         let names = Vec::from_iter(BTreeSet::from_iter(parts.clone())).join(" and ");
         let letters = consumers.first().map_or(0, |first| first.dead_letters);
-        let logs = consumers.iter().map(|consumer| {
-            Text::step(1, &format!("fix what the log of {} says", consumer.name))
-                + read_log(consumer, "fix what it says, then send the dead letters back")
-        });
+        let logs = consumers
+            .iter()
+            .map(|consumer| Text::step(1, &format!("fix what the log of {} says", consumer.name)) + read_log(consumer));
         let next = logs.chain([Text::step(2, "send the dead letters back") + move_back]).collect();
         let text = format!("{} of {names}", count(letters, "dead letter"));
         Concern { needs_person: true, parts, state: "dead letters", finding: text.into(), event_id: None, next }

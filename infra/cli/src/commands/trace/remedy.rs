@@ -10,11 +10,11 @@ use oncebox::operations::{Advice, PendingCall, Summary};
 use oncebox::quarantine::Reason;
 
 use crate::aws::address::Address;
-use crate::commands::repair::Conditional;
+use crate::commands::repair::{Conditional, save_and_remove};
 use crate::deployment::system::{Function, Setting, System};
 use crate::shell::{Command, Options, Suggest, quoted};
 use crate::text::{Text, text};
-use crate::wording::{DISCARD_COVERS_ALL, NEVER_IF_PENDING, time};
+use crate::wording::{DISCARD_COVERS_ALL, time};
 
 pub(super) const BOOK_A_SEQUENCE: &str = "docs/operations.md#book-a-sequence";
 const BY_HAND: &str = "you will do the event's work by hand, so that no copy may ever be applied";
@@ -23,7 +23,7 @@ const ONLY_NOT_FINAL: &str = "only if the response is pending or empty, ask the 
                               add the file's path after --file, and change --status if the final answer has another status; \
                               for a call through a client, the body is the call's output as JSON";
 const ONLY_A_REFUSAL: &str = "send a new request, but only if the response is a refusal, and the provider has confirmed that it \
-                              has done nothing";
+                              has done nothing; never for a pending or empty response";
 const DISCARDED_BEFORE: &str = "discarded before, so its effect may have been made by hand";
 const APPLIED_AFTER_EDIT: &str = "applied after an edit";
 const EDIT_IS_OBSOLETE: &str = "the edited message has no other event that must be applied";
@@ -135,19 +135,14 @@ impl Remedy<'_> {
                 question(call).into(),
                 Text::either(
                     "it did, so record that, with the status of its response, and its body in a --file if the handler reads it",
-                ) + self.command(Suggest::ResolveExecuted).comment("it did, and responded with this status"),
-                Text::or("it did not, so send the request")
-                    + self.command(Suggest::ResolveNotExecuted).comment("it did not, so send it"),
+                ) + self.command(Suggest::ResolveExecuted),
+                Text::or("it did not, so send the request") + self.command(Suggest::ResolveNotExecuted),
             ],
             Advice::RedriveOrDiscard => vec![
                 "the call has a response, but its effects are missing:".into(),
-                Text::either("fix the cause of the error, and send the message back")
-                    + self.command(Suggest::Redrive).comment("after you have fixed the cause of the error"),
+                Text::either("fix the cause of the error, and send the message back") + self.command(Suggest::Redrive),
                 Text::or(ONLY_NOT_FINAL) + self.replace_response(call),
-                Text::or(ONLY_A_REFUSAL)
-                    + self.command(Suggest::ResolveRefused).comment(&format!(
-                        "or if the response is a refusal, to send a new request, but {NEVER_IF_PENDING}"
-                    )),
+                Text::or(ONLY_A_REFUSAL) + self.command(Suggest::ResolveRefused),
                 text!("to write the effects by hand instead, {}", self.order_by_hand()),
             ],
             Advice::Discard if !self.history.has_several_events => {
@@ -171,7 +166,7 @@ impl Remedy<'_> {
     fn after_repair(&self) -> Option<Vec<Text>> {
         let remove_copy = |state| {
             let redrive = Text::or("send it back, but only if the event must be applied after all")
-                + self.command(Suggest::Redrive).comment("only if the event must be applied after all");
+                + self.command(Suggest::Redrive);
             [self.save_and_discard(&format!("this event was {state}; remove this copy")), vec![redrive]].concat()
         };
         let remove_event = |state| {
@@ -226,8 +221,8 @@ impl Remedy<'_> {
                 };
                 let advice = text!("{choice}; the body can be the only copy, so first save the output of: ")
                     + self.command(Suggest::SaveBody);
-                let discard = Text::or("only discard it, after you have saved the body")
-                    + self.command(Suggest::Discard).comment("or only this");
+                let discard =
+                    Text::or("only discard it, after you have saved the body") + self.command(Suggest::Discard);
                 [self.edit_and_redrive(advice), vec![discard], after_edit].concat()
             }
             _ if self.is_applied_since() => vec![
@@ -253,19 +248,16 @@ impl Remedy<'_> {
         }
     }
 
-    /// Returns two lines, because scripts expect the discard in the second.
     fn save_and_discard(&self, advice: &str) -> Vec<Text> {
-        vec![
-            text!("{advice}, but first save the output of: ") + self.command(Suggest::SaveBody),
-            Text::caption("then remove it") + self.command(Suggest::Discard),
-        ]
+        [vec![text!("{advice}:")], save_and_remove(self.command(Suggest::SaveBody), self.command(Suggest::Discard))]
+            .concat()
     }
 
     fn edit_and_redrive(&self, advice: impl Into<Text>) -> Vec<Text> {
         vec![
             advice.into(),
-            Text::step(1, "edit the message") + self.command(Suggest::Edit).comment("first"),
-            Text::step(2, "send it back") + self.command(Suggest::Redrive).comment("then"),
+            Text::step(1, "edit the message") + self.command(Suggest::Edit),
+            Text::step(2, "send it back") + self.command(Suggest::Redrive),
         ]
     }
 

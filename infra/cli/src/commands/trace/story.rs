@@ -14,7 +14,7 @@ use crate::commands::timers::Shown;
 use crate::rules::Warning;
 use crate::shell::Command;
 use crate::tables::audit::Action;
-use crate::text::{Text, for_scripts, text};
+use crate::text::{Text, text};
 use crate::wording::{self, count};
 
 /// The story of an event or of an entity.
@@ -47,7 +47,7 @@ pub(crate) struct Trace {
     pub(crate) conditional: BTreeSet<Conditional>,
     /// The ways to end a quarantined message without a redrive.
     pub(crate) discards: BTreeSet<Conditional>,
-    #[serde(serialize_with = "for_scripts")]
+    #[serde(flatten, serialize_with = "crate::text::next_and_captions")]
     pub(crate) next: Vec<Text>,
     /// The commands at the end of `next` that read what a cap has left out.
     #[serde(skip)]
@@ -102,7 +102,7 @@ pub(crate) struct Step {
     pub(crate) what: What,
     pub(crate) detail: Text,
     /// What to do, if the chain has stopped here.
-    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "for_scripts")]
+    #[serde(flatten, skip_serializing_if = "Vec::is_empty", serialize_with = "crate::text::next_and_captions")]
     pub(crate) next: Vec<Text>,
     /// Why the message is in quarantine.
     #[serde(skip)]

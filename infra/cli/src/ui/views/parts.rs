@@ -1,6 +1,7 @@
 //! The small parts that several views use.
 
 use maud::{Markup, Render, html};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::commands::repair::Conditional;
 use crate::failure::Failure;
@@ -71,14 +72,13 @@ pub(crate) fn unread(gaps: &[Text]) -> Markup {
 
 /// Shows advice, and below it the commands, which can be copied.
 pub(super) fn next_steps(lines: &[Text]) -> Markup {
-    let is_words = |part: &Part| !matches!(part, Part::Command(_) | Part::Comment(_));
+    let is_words = |part: &Part| !matches!(part, Part::Command(_));
     html! {
         @for run in lines.iter().flat_map(|line| line.parts().chunk_by(|one, next| is_words(one) && is_words(next))) {
             @match run {
                 [Part::Command(command)] => div.command {
                     code { (command.line()) } button type="button" data-copy=(command.line()) { "Copy" }
                 },
-                [Part::Comment(_)] => {},
                 words => p.advice { @for part in words { (part.shown()) } },
             }
         }
@@ -133,11 +133,8 @@ pub(super) fn percent(share: f64) -> String {
 
 /// Encodes every byte that has a meaning in a query.
 pub(super) fn encoded(text: &str) -> String {
-    let encode = |byte: u8| {
-        let is_plain = byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
-        if is_plain { char::from(byte).to_string() } else { format!("%{byte:02X}") }
-    };
-    text.bytes().map(encode).collect()
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 #[cfg(test)]

@@ -98,7 +98,7 @@ impl Visit {
     fn repair(&mut self, order: &Order, trace: &Value) {
         let mut next = trace["next"].as_array().unwrap().iter().filter_map(Value::as_str);
         let printed = next.find(|line| line.starts_with("oncebox replay")).unwrap_or_else(|| panic!("{trace}"));
-        let words = printed.split_whitespace().skip(1).take_while(|word| *word != "#");
+        let words = printed.split_whitespace().skip(1);
         let arguments = Vec::from_iter(words.map(|word| word.trim_matches('\'')).chain(["--yes"]));
         assert_eq!(self.measure(REPAIR, &arguments).1["published"], 1);
 

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use serde_json::value::Serializer;
 
 use self::message::{PROPERTIES, advise_all};
-use crate::text::{Text, for_scripts};
+use crate::text::{Text, next_and_captions};
 
 #[tokio::test]
 async fn the_advice_for_a_quarantined_message_is_as_stored() {
@@ -18,8 +18,14 @@ async fn the_advice_for_a_quarantined_message_is_as_stored() {
     let shown = Vec::from_iter(all.iter().map(|one| (one.state, one.shown())));
     insta::assert_snapshot!("terminal", states::by_advice(&PROPERTIES, &shown));
 
-    let in_json = |next| serde_json::from_value::<Vec<String>>(for_scripts(next, Serializer).unwrap()).unwrap();
-    let lines = BTreeSet::from_iter(all.iter().flat_map(|one| in_json(&one.next)));
+    let mut lines = BTreeSet::new();
+    for one in &all {
+        let json = next_and_captions(&one.next, Serializer).unwrap();
+        for (index, line) in json["next"].as_array().unwrap().iter().enumerate() {
+            let caption = json["captions"][index].as_str().map(|caption| format!(" <- {caption}"));
+            lines.insert(format!("{}{}", line.as_str().unwrap(), caption.unwrap_or_default()));
+        }
+    }
     insta::assert_json_snapshot!("strings_of_next", lines);
 }
 
