@@ -75,7 +75,7 @@ struct StatusRow {
 }
 
 /// Reads how long an idempotency key is remembered.
-pub(crate) fn read_idempotency_window(settings: &mut Reader) -> Duration {
+fn read_idempotency_window(settings: &mut Reader) -> Duration {
     let days: u16 = settings.parse_or("IDEMPOTENCY_WINDOW_DAYS", 30);
     if days == 0 {
         settings.report("IDEMPOTENCY_WINDOW_DAYS", "is invalid: use at least 1");
