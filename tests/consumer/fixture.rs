@@ -10,6 +10,7 @@ use oncebox::dynamodb::{Database, Item};
 use oncebox::effect::{Effects, OnConditionFailed};
 use oncebox::event::{Event, Message};
 use oncebox_testing::{Given, Kit, MemoryStore, PausedClock, Scenario, SqsMessage, database, item, number, text};
+use oncebox_tests::sdk_action;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -63,7 +64,8 @@ pub(crate) async fn handle(event: Message<Payment>) -> Result<Effects, HandlerEr
         Does::Panic => panic!("on purpose"),
         Does::Hang => std::future::pending().await,
     }
-    Ok(Effects::new().update_or(pay(&event.account)?, OnConditionFailed::Permanent("no such account".into())))
+    Ok(Effects::new()
+        .write_or(sdk_action(pay(&event.account)?), OnConditionFailed::Permanent("no such account".into())))
 }
 
 /// Adds 1 to the `paid` of an account that must exist.

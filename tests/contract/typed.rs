@@ -88,25 +88,20 @@ impl Case {
         }
     }
 
-    #[allow(deprecated, reason = "if_has and if_lacks keep their meaning")]
     fn require(&mut self, rng: &mut Rng, partition_key: &str) {
         let (counter, other, limit) = (rng.choice(NUMBERS).unwrap(), rng.choice(OTHERS).unwrap(), rng.i32(-3..4));
         let status = rng.choice(["open", "paid"]).unwrap();
         let write = self.typed.clone();
-        let (typed, name, condition, value) = match rng.u8(..12) {
+        let (typed, name, condition, value) = match rng.u8(..10) {
             0 => (write.if_exists(), partition_key, "attribute_exists(#)", None),
             1 => (write.if_absent(), partition_key, "attribute_not_exists(#)", None),
-            2 => (write.if_has(other), other, "attribute_exists(#)", None),
-            3 => (write.if_lacks(other), other, "attribute_not_exists(#)", None),
-            4 => (write.if_eq(other, status), other, "# = ?", Some(text(status))),
-            5 => (write.if_ne(other, status), other, "# <> ?", Some(text(status))),
-            6 => (write.if_lt(counter, limit), counter, "# < ?", Some(number(limit))),
-            7 => (write.if_le(counter, limit), counter, "# <= ?", Some(number(limit))),
-            8 => (write.if_gt(counter, limit), counter, "# > ?", Some(number(limit))),
-            9 => (write.if_some(other), other, "attribute_exists(#) AND NOT attribute_type(#, ?)", Some(text("NULL"))),
-            10 => {
-                (write.if_none(other), other, "(attribute_not_exists(#) OR attribute_type(#, ?))", Some(text("NULL")))
-            }
+            2 => (write.if_eq(other, status), other, "# = ?", Some(text(status))),
+            3 => (write.if_ne(other, status), other, "# <> ?", Some(text(status))),
+            4 => (write.if_lt(counter, limit), counter, "# < ?", Some(number(limit))),
+            5 => (write.if_le(counter, limit), counter, "# <= ?", Some(number(limit))),
+            6 => (write.if_gt(counter, limit), counter, "# > ?", Some(number(limit))),
+            7 => (write.if_some(other), other, "attribute_exists(#) AND NOT attribute_type(#, ?)", Some(text("NULL"))),
+            8 => (write.if_none(other), other, "(attribute_not_exists(#) OR attribute_type(#, ?))", Some(text("NULL"))),
             _ => (write.if_ge(counter, limit), counter, "# >= ?", Some(number(limit))),
         };
         self.typed = typed;

@@ -9,7 +9,7 @@ use oncebox::inbox::{IdempotentRequest, InboxTable};
 use oncebox::outbox::{CommitError, Outbox, Transaction};
 use oncebox::time::RandomIds;
 use oncebox_testing::{Fault, Operation, PausedClock, SqsBatch, item, number, text};
-use oncebox_tests::{Paid, WriteOnly};
+use oncebox_tests::{Paid, WriteOnly, sdk_action};
 
 use crate::system::{System, message, with_other_data};
 
@@ -139,8 +139,11 @@ async fn the_users_items_in_an_old_inbox_keep_their_keys() {
     let system = System::in_memory().await;
     let own = |sk| Some(item([("pk", text("account#a")), ("sk", text(sk))]));
     let handler = move |_: Message<Paid>| async move {
-        let effects = Effects::new().put(Put::builder().table_name("inbox").set_item(own("paid")).build()?);
-        Ok::<_, HandlerError>(effects.delete(Delete::builder().table_name("inbox").set_key(own("open")).build()?))
+        let effects =
+            Effects::new().write(sdk_action(Put::builder().table_name("inbox").set_item(own("paid")).build()?));
+        Ok::<_, HandlerError>(
+            effects.write(sdk_action(Delete::builder().table_name("inbox").set_key(own("open")).build()?)),
+        )
     };
     assert_eq!(
         system.deliver(system.consumer("own").inbox("inbox").on(handler), message("lost")).await,

@@ -1,5 +1,6 @@
 //! Emulators, clients and fakes for the tests.
 
+mod actions;
 mod capture;
 mod client;
 mod dynoxide;
@@ -13,6 +14,7 @@ mod stream;
 mod tables;
 mod write_only;
 
+pub use actions::{SdkWrite, sdk_action, sdk_put};
 pub use capture::{Capture, subscribe_thread};
 pub use client::{dynamo_client, sqs_client};
 pub use dynoxide::Dynoxide;

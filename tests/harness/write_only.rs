@@ -1,3 +1,4 @@
+use aws_sdk_dynamodb::operation::query::QueryInput;
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
 use futures::future::BoxFuture;
 use oncebox::dynamodb::{Item, Page, Query, Store, StoreError, WriteError};
@@ -40,12 +41,26 @@ impl<S: Store> Store for WriteOnly<S> {
         denied("Query", query.table)
     }
 
+    fn query_due<'a>(
+        &'a self,
+        table: &'a str,
+        _: u8,
+        _: i64,
+        _: Option<Item>,
+    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+        denied("Query", table)
+    }
+
+    fn list(&self, request: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
+        denied("Query", request.table_name().unwrap_or_default())
+    }
+
     fn delete_batch<'a>(&'a self, table: &'a str, _: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
         denied("BatchWriteItem", table)
     }
 }
 
-fn denied<'a, T>(operation: &'static str, table: &'a str) -> BoxFuture<'a, Result<T, StoreError>> {
-    let code = "AccessDeniedException".to_owned();
-    Box::pin(async move { Err(StoreError { operation, table: table.to_owned(), code, source: "denied".into() }) })
+fn denied<'a, T>(operation: &'static str, table: &str) -> BoxFuture<'a, Result<T, StoreError>> {
+    let (table, code) = (table.to_owned(), "AccessDeniedException".to_owned());
+    Box::pin(async move { Err(StoreError { operation, table, code, source: "denied".into() }) })
 }

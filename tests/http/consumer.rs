@@ -13,7 +13,7 @@ use oncebox::effect::{Effects, OnConditionFailed};
 use oncebox::event::Message;
 use oncebox::http::{HeaderMap, HttpCall, OnUnknown, Provider, Request, Response, Transport};
 use oncebox_testing::{SqsBatch, number, text};
-use oncebox_tests::Paid;
+use oncebox_tests::{Paid, sdk_action};
 
 pub(crate) const KEY_LIFETIME: Duration = Duration::from_secs(86_400);
 pub(crate) const EVENT: &str =
@@ -96,7 +96,7 @@ async fn save_receipt(event: Message<Paid>, response: Response) -> Result<Effect
         "permanent" => OnConditionFailed::Permanent("the receipt is closed".to_owned()),
         _ => OnConditionFailed::Rerun,
     };
-    Ok(Effects::new().update_or(update, on_closed))
+    Ok(Effects::new().write_or(sdk_action(update), on_closed))
 }
 
 /// Checks that the effects were committed once, with this response.

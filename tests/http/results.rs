@@ -17,7 +17,7 @@ use oncebox::quarantine::Reason;
 use oncebox::telemetry;
 use oncebox::time::Deadline;
 use oncebox_testing::{Fault, Given, Operation, ProviderResult, Scenario, ScriptedTransport, SqsMessage, item, text};
-use oncebox_tests::{Capture, Paid, subscribe_thread};
+use oncebox_tests::{Capture, Paid, sdk_action, subscribe_thread};
 
 use crate::consumer::{Guarantee, KEY_LIFETIME, SECRET, check_receipt, consumer, provider};
 
@@ -425,7 +425,9 @@ async fn capture_price(event: Message<Paid>, reads: Reads) -> Result<HttpCall, H
     Ok(HttpCall::idempotent(request, KEY_LIFETIME).then(move |response, _reads| {
         let cents = String::from_utf8(response.request_body().to_vec()).unwrap();
         let receipt = item([("account", text(&event.account)), ("cents", text(cents))]);
-        async move { Ok(Effects::new().put(Put::builder().table_name("receipts").set_item(Some(receipt)).build()?)) }
+        async move {
+            Ok(Effects::new().write(sdk_action(Put::builder().table_name("receipts").set_item(Some(receipt)).build()?)))
+        }
     }))
 }
 

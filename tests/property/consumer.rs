@@ -12,6 +12,7 @@ use oncebox::dynamodb::Database;
 use oncebox::effect::{Effects, OnConditionFailed, Reads, Upsert, UpsertNext};
 use oncebox::event::{Event, Message};
 use oncebox_testing::{MemoryQueue, item, number, text};
+use oncebox_tests::sdk_action;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::scenario::{Kind, Scenario};
@@ -139,9 +140,9 @@ async fn perform(event: Message<Task>, reads: Reads, runs: SharedRuns) -> Result
         Kind::OnlyOnce if reads.get("effects", item([("id", text(&event.name))])).await?.is_some() => {
             return Err(HandlerError::permanent("the effect exists"));
         }
-        Kind::Stale => return Ok(effects.check_or(missing()?, OnConditionFailed::Stale)),
+        Kind::Stale => return Ok(effects.write_or(sdk_action(missing()?), OnConditionFailed::Stale)),
         Kind::NeverTrue => {
-            return Ok(effects.check_or(missing()?, OnConditionFailed::Permanent("never true".to_owned())));
+            return Ok(effects.write_or(sdk_action(missing()?), OnConditionFailed::Permanent("never true".to_owned())));
         }
         _ => {}
     }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use aws_sdk_dynamodb::operation::query::QueryInput;
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -57,6 +58,20 @@ impl<S: Store> Store for TimedStore<S> {
 
     fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
         after(20, self.0.query(query, start))
+    }
+
+    fn query_due<'a>(
+        &'a self,
+        table: &'a str,
+        shard: u8,
+        until: i64,
+        start: Option<Item>,
+    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+        after(20, self.0.query_due(table, shard, until, start))
+    }
+
+    fn list(&self, request: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
+        after(20, self.0.list(request))
     }
 
     fn delete_batch<'a>(&'a self, table: &'a str, keys: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {

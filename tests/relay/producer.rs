@@ -13,7 +13,7 @@ use oncebox::telemetry::redacted_message;
 use oncebox_testing::{
     Fault, Given, MemoryStore, Operation, Producer, Scenario, ScriptedStore, database, item, number, text,
 };
-use oncebox_tests::Paid;
+use oncebox_tests::{Paid, sdk_action};
 
 fn given() -> Scenario<Producer<Outbox>> {
     let account = item([("id", text("a")), ("balance", number(0))]);
@@ -140,7 +140,7 @@ fn a_false_condition_after_a_request_without_a_response_is_an_unknown_outcome() 
 fn errors_say_whether_a_retry_can_help() {
     let create =
         Put::builder().table_name("accounts").item("id", text("a")).condition_expression("attribute_not_exists(id)");
-    let create = Transaction::new().put(create.build().unwrap()).emit(paid());
+    let create = Transaction::new().write(sdk_action(create.build().unwrap())).emit(paid());
     given()
         .when_called(async |outbox| outbox.commit(create).await)
         .then_returned(|result| assert!(matches!(result, Err(CommitError::ConditionFailed { index: 0, .. }))))
@@ -169,7 +169,7 @@ fn a_transaction_that_exceeds_a_limit_is_not_sent() {
     for (transaction, problem) in [
         ((0..120).fold(Transaction::new(), |all, _| all.emit(paid())), "120"),
         ((0..60).fold(Transaction::new(), |all, _| all.emit(large(50_000))), "bytes is larger than"),
-        (Transaction::new().put(item.build().unwrap()).emit(paid()), "409600"),
+        (Transaction::new().write(sdk_action(item.build().unwrap())).emit(paid()), "409600"),
     ] {
         let scenario = given().when_called(async |outbox| outbox.commit(transaction).await).then_returned(|result| {
             let Err(CommitError::Invalid(message)) = result else { panic!("{result:?}") };
@@ -205,7 +205,7 @@ async fn a_commit_without_a_connection_wrote_nothing() {
 fn a_missing_table_is_reported_at_once_and_by_name() {
     let put = Put::builder().table_name("acounts").item("id", text("a")).build().unwrap();
     let scenario = given()
-        .when_called(async |outbox| outbox.commit(Transaction::new().put(put).emit(paid())).await)
+        .when_called(async |outbox| outbox.commit(Transaction::new().write(sdk_action(put)).emit(paid())).await)
         .then_returned(|result| {
             let Err(error @ CommitError::Unavailable(_)) = result else { panic!("{result:?}") };
             let message = redacted_message(error);

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex};
 
+use aws_sdk_dynamodb::operation::query::QueryInput;
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
 use futures::future::BoxFuture;
 use oncebox::dynamodb::{Item, Page, Query, Store, StoreError, WriteError};
@@ -91,6 +92,20 @@ impl Store for FaultyStore {
 
     fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
         self.memory.query(query, start)
+    }
+
+    fn query_due<'a>(
+        &'a self,
+        table: &'a str,
+        shard: u8,
+        until: i64,
+        start: Option<Item>,
+    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+        self.memory.query_due(table, shard, until, start)
+    }
+
+    fn list(&self, request: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
+        self.memory.list(request)
     }
 
     fn delete_batch<'a>(&'a self, table: &'a str, keys: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {

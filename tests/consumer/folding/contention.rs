@@ -4,6 +4,7 @@ use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use aws_sdk_dynamodb::operation::query::QueryInput;
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -16,7 +17,7 @@ use oncebox::outbox::{CommitError, Outbox, Transaction};
 use oncebox_testing::{
     Call, Fault, MemoryStore, Operation, PausedClock, Scenario, ScriptedStore, SqsBatch, database, item, number, text,
 };
-use oncebox_tests::Capture;
+use oncebox_tests::{Capture, sdk_action};
 use tokio::time::{Instant, sleep};
 
 use crate::fixture::Does::Pay;
@@ -86,7 +87,8 @@ fn after_a_false_condition_the_handler_reads_again_after_every_pause() {
 #[test]
 fn puts_take_turns_after_a_conflict_which_is_counted() {
     async fn replace(event: Message<Payment>) -> Result<Effects, HandlerError> {
-        Ok(Effects::new().put(Put::builder().table_name("accounts").item("id", text(&event.account)).build()?))
+        Ok(Effects::new()
+            .write(sdk_action(Put::builder().table_name("accounts").item("id", text(&event.account)).build()?)))
     }
     let (logs, _guard) = Capture::start("info");
     for (conflicts, turns) in [(0, 1), (5, 5)] {
@@ -160,6 +162,20 @@ impl Store for Remote {
 
     fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
         self.store.query(query, start)
+    }
+
+    fn query_due<'a>(
+        &'a self,
+        table: &'a str,
+        shard: u8,
+        until: i64,
+        start: Option<Item>,
+    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+        self.store.query_due(table, shard, until, start)
+    }
+
+    fn list(&self, request: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
+        self.store.list(request)
     }
 
     fn delete_batch<'a>(&'a self, table: &'a str, keys: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
@@ -261,7 +277,7 @@ fn a_busy_item_is_given_up_soon_if_the_queue_has_other_work() {
 #[test]
 fn the_record_of_a_refusal_is_no_other_work() {
     async fn pay_or_skip(event: Message<Payment>) -> Result<Effects, HandlerError> {
-        Ok(Effects::new().update_or(pay(&event.account)?, OnConditionFailed::Stale))
+        Ok(Effects::new().write_or(sdk_action(pay(&event.account)?), OnConditionFailed::Stale))
     }
     let scenario = given().consumer(|kit| builder(kit).on(pay_or_skip).build());
     scenario.kit().store().on(Operation::Transact, Fault::cancelled([Passed, ConditionalCheckFailed]));

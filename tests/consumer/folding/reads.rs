@@ -10,6 +10,7 @@ use oncebox::dynamodb::{Store, Table, Write};
 use oncebox::effect::{Effects, OnConditionFailed, Reads};
 use oncebox::event::{Envelope, Message};
 use oncebox_testing::{Fault, Given, Operation, Scenario, SqsMessage, item, number, text};
+use oncebox_tests::sdk_action;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -275,7 +276,7 @@ fn the_events_of_a_message_see_each_other_through_reads_that_the_program_keeps()
 fn a_false_condition_of_a_run_on_a_copy_causes_no_verdict() {
     let up_to_two = async |_: Message<Payment>, reads: Reads| match read(&reads, "a").await? {
         ..2 => Ok::<_, HandlerError>(Effects::new().apply(accounts().item("a").add("paid", 1))),
-        _ => Ok(Effects::new().update_or(pay("missing")?, OnConditionFailed::Stale)),
+        _ => Ok(Effects::new().write_or(sdk_action(pay("missing")?), OnConditionFailed::Stale)),
     };
     given()
         .consumer(|kit| builder(kit).on(up_to_two).build())

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use oncebox::consumer::{Config, Consumer, HandlerError};
+use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::dynamodb::{Store, Table};
 use oncebox::effect::{Effects, Reads};
 use oncebox::event::Message;
@@ -161,26 +161,4 @@ fn a_slow_handler_that_reads_fewer_fields_is_applied_without_a_report() {
 fn an_outage_is_not_reported_as_a_guard_that_keeps_failing() {
     let scenario = shop(given().strict(), 200).0.with_fault(Fault::Pass).with_constant_fault(Fault::Throttled);
     scenario.when(payment("reader", Pay)).wait(Duration::from_secs(600)).retried().retried().then_retried([0]);
-}
-
-#[test]
-fn without_guards_a_slow_handler_is_applied_in_its_first_run() {
-    let off = || given().setting("GUARDS", "off");
-    let configured = off().consumer(|kit| {
-        let (shop, config) = (Shop::new(kit, 200), Config::read(&mut kit.settings()));
-        builder(kit).config(&config).on(move |event, reads: Reads| shop.clone().handle(event, reads)).build()
-    });
-    configured.when(payment("reader", Pay)).then_applied().then_has("accounts", "a", json!({"paid": 1, "handled": 1}));
-
-    let handle = async |_: Message<Payment>, reads: Reads| {
-        let account: Account = reads.get_item(&accounts(), "a").await?.unwrap();
-        Ok::<_, HandlerError>(Effects::new().apply(accounts().item("a").set("seen", account.paid)))
-    };
-    for (given, seen) in [(off(), 0), (given().setting("GUARDS", "on"), 7), (given(), 7)] {
-        given
-            .function(move |env| env.consumer("payments", ()).on(handle))
-            .before_commit(|memory| memory.put_value("accounts", json!({"id": "a", "paid": 7})))
-            .when(payment("a", Pay))
-            .then_has("accounts", "a", json!({"seen": seen}));
-    }
 }

@@ -150,7 +150,6 @@ enum Way {
     AllOfIndex,
     PageOfIndex,
     ScanOfIndex,
-    QueryOfIndex,
     Outbox,
     /// The outbox, while a read through `Reads` is open.
     OutboxBesideReads,
@@ -180,7 +179,6 @@ impl Way {
             Self::AllOfIndex => reads.all::<Value>(by_hall()).await?.len(),
             Self::PageOfIndex => reads.page::<Value>(by_hall()).await?.items.len(),
             Self::ScanOfIndex => reads.all::<Value>(seats().scan().index("by_hall", ["hall"])).await?.len(),
-            Self::QueryOfIndex => reads.query("seats", "hall", "hall").index("by_hall").all().await?.len(),
             Self::Outbox => outbox.get_item::<Account>(&accounts, "a").await?.unwrap().paid,
             Self::OutboxBesideReads => {
                 let other = reads.get_item::<Account>(&accounts, "b");
@@ -229,13 +227,12 @@ impl Way {
     }
 }
 
-const WAYS: [Way; 13] = [
+const WAYS: [Way; 12] = [
     Way::List,
     Way::Scan,
     Way::AllOfIndex,
     Way::PageOfIndex,
     Way::ScanOfIndex,
-    Way::QueryOfIndex,
     Way::Outbox,
     Way::OutboxBesideReads,
     Way::RunOfOutbox,

@@ -12,6 +12,7 @@ use oncebox::effect::{Change, Insert};
 use oncebox::event::Envelope;
 use oncebox::prelude::*;
 use oncebox_testing::{Fault, MemoryStore, Operation, PausedClock, ScriptedStore, SqsBatch, database, number};
+use oncebox_tests::sdk_action;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -178,7 +179,7 @@ async fn filled() -> Item {
 async fn a_debit_is_not_refused_after_its_fifo_group_has_filled_the_account() {
     let put = async |_: Message<()>| {
         let put = Put::builder().table_name("accounts").set_item(Some(filled().await)).build()?;
-        Ok::<_, HandlerError>(Effects::new().put(put))
+        Ok::<_, HandlerError>(Effects::new().write(sdk_action(put)))
     };
     let insert = async |_: Message<()>| Ok::<_, HandlerError>(Insert::once("accounts", ["id"], filled().await));
     let change = async |_: Message<()>| {

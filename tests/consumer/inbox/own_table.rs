@@ -12,6 +12,7 @@ use oncebox::inbox::{IdempotentRequest, InboxTable};
 use oncebox::outbox::{CommitError, Outbox, Transaction};
 use oncebox::time::Deadline;
 use oncebox_testing::{MemoryStore, ScriptedTransport, SqsBatch, database, item, text};
+use oncebox_tests::sdk_put;
 
 use crate::fixture::Does::Pay;
 use crate::fixture::{Function, Payment, builder, event_json, given, handle, paid, payment};
@@ -73,7 +74,7 @@ async fn a_repeated_request_is_committed_once() {
 #[test]
 fn an_item_without_its_sort_key_is_not_taken_for_a_row_of_format_1() {
     async fn forgets_key(_: Message<Payment>) -> Result<Effects, HandlerError> {
-        Ok(Effects::new().put_item("app", &serde_json::json!({"pk": "ACCOUNT#1"}))?)
+        Ok(Effects::new().write(sdk_put("app", &serde_json::json!({"pk": "ACCOUNT#1"}))))
     }
     let inbox = InboxTable::new("app").keys("pk", "sk");
     let scenario =

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use aws_sdk_dynamodb::operation::query::QueryInput;
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
 use futures::future::BoxFuture;
 use lambda_runtime::{Context, LambdaEvent, Service};
@@ -64,6 +65,14 @@ impl Store for Slow {
     }
 
     fn query<'a>(&'a self, _: Query<'a>, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
+        panic!("no template lets a consumer query")
+    }
+
+    fn query_due<'a>(&'a self, _: &'a str, _: u8, _: i64, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
+        panic!("a consumer does not fire timers")
+    }
+
+    fn list(&self, _: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
         panic!("no template lets a consumer query")
     }
 

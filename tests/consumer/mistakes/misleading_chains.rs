@@ -7,6 +7,7 @@ use oncebox::effect::OnConditionFailed::Stale;
 use oncebox::operations::MistakeLog;
 use oncebox::prelude::*;
 use oncebox_testing::{item, number, text};
+use oncebox_tests::sdk_action;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -95,7 +96,7 @@ fn a_limit_on_a_counter_that_is_missing_is_reported() {
             let update = update.condition_expression("#used < :limit").expression_attribute_names("#used", "used");
             let values = item([(":one", number(1)), (":limit", number(3))]);
             let update = update.set_expression_attribute_values(Some(values)).build().unwrap();
-            let handler = move |_| std::future::ready(Ok(Effects::new().update_or(update.clone(), Stale)));
+            let handler = move |_| std::future::ready(Ok(Effects::new().write_or(sdk_action(update.clone()), Stale)));
             assert_eq!(deliver(stored.clone(), handler), dropped, "{expression}");
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use oncebox::config::Reader;
 use oncebox::consumer::Config;
+use oncebox::inbox::IdempotentRequest;
 use oncebox::prelude::*;
 use oncebox_testing::Given;
 use oncebox_tests::Capture;
@@ -54,23 +55,24 @@ fn a_warning_is_logged_without_a_metric() {
 
 #[test]
 fn no_log_level_hides_a_report_and_the_metric_counts_what_the_log_leaves_out() {
-    async fn query(event: Message<Payment>, reads: Reads) -> Result<Effects, HandlerError> {
-        drop(reads.query("lines", "pk", &event.account).begins_with("sk", "a").begins_with("sk", "b"));
+    async fn repeat_key(event: Message<Payment>) -> Result<Effects, HandlerError> {
+        let once = || IdempotentRequest::new("api", "client", &event.account.parse().unwrap(), b"{}");
+        drop(Transaction::new().idempotent(once()).idempotent(once()));
         Ok(Effects::new())
     }
     for levels in ["off", "error", "oncebox=off", "oncebox::mistakes=off"] {
         let (logs, _guard) = Capture::start(levels);
         let batch = || ["secret-1", "secret-2", "secret-3"].map(|account| payment(account, Pay));
-        let scenario = given().function(|env| env.consumer("careless", ()).on(query));
+        let scenario = given().function(|env| env.consumer("careless", ()).on(repeat_key));
         let scenario = scenario.when_batch(batch()).when_batch(batch());
-        let reports = || logs.text().matches("has two prefixes").count();
+        let reports = || logs.text().matches("made idempotent twice").count();
         assert_eq!(reports(), 1, "{levels}");
         let metrics = logs.with_message("mistakes reported");
         assert_eq!(metrics.iter().map(|line| line["Mistakes"].as_u64().unwrap()).collect::<Vec<_>>(), [3, 3]);
         assert_eq!(metrics[0]["mistake"], "argument-ignored");
         assert_eq!(metrics[0]["_aws"]["CloudWatchMetrics"][0]["Dimensions"], json!([[]]));
         let text = logs.text();
-        let line: Value = serde_json::from_str(text.lines().find(|line| line.contains("prefixes")).unwrap()).unwrap();
+        let line: Value = serde_json::from_str(text.lines().find(|line| line.contains("twice")).unwrap()).unwrap();
         assert_eq!((&line["mistake"], &line["spans"][0]["consumer"]), (&json!("argument-ignored"), &json!("careless")));
         assert!(!line["message"].to_string().contains("secret"));
         scenario.wait(Duration::from_secs(60)).when_batch(batch());

@@ -15,6 +15,7 @@ use oncebox::event::Message;
 use oncebox::inbox::IdempotentRequest;
 use oncebox::outbox::{Outbox, Transaction};
 use oncebox_testing::{Given, HttpRequest, MemoryStore, item, number, text};
+use oncebox_tests::{sdk_action, sdk_put};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -85,7 +86,7 @@ fn a_put_that_only_adds_an_attribute_to_a_map_is_reported() {
     let reported = ["unguarded-new-attribute"];
     assert_eq!(of_write(given, async |reads| Ok(accounts().put(vote(&reads).await?))), reported);
     assert_eq!(of_write(given, async |reads| Ok(accounts().put(vote(&reads).await?).if_eq("paid", 0))), reported);
-    let sdk = async |reads| Ok(Effects::new().put_item("accounts", &vote(&reads).await?)?);
+    let sdk = async |reads| Ok(Effects::new().write(sdk_put("accounts", &vote(&reads).await?)));
     assert_eq!(of_effects(given(), sdk), reported);
     assert_eq!(of_write(given, async |reads| vote(&reads).await.map(|_| accounts().item("a").set("ann", 1))), NONE);
 }
@@ -120,7 +121,7 @@ fn a_round_trip_that_changes_a_type_is_reported() {
     for value in changed {
         let given = || with("other", value.clone());
         let put = async |reads| Ok(accounts().put(read::<Value>(&reads).await?));
-        let sdk = async |reads| Ok(Effects::new().put_item("accounts", &read::<Value>(&reads).await?)?);
+        let sdk = async |reads| Ok(Effects::new().write(sdk_put("accounts", &read::<Value>(&reads).await?)));
         let set = async |reads| Ok(accounts().item("a").set("other", &read::<Value>(&reads).await?["other"]));
         for reported in [of_write(given, put), of_effects(given(), sdk), of_write(given, set)] {
             assert_eq!(reported, ["put-changes-type"], "{value:?}");
@@ -282,14 +283,6 @@ fn a_write_that_cannot_be_matched_with_its_read_is_reported() {
         Ok(table.put(read::<Account>(&reads).await?))
     };
     assert_eq!(of_write(given, by_arn), ["guard-dropped"]);
-    for (condition, reported) in [(None, &["guard-dropped"][..]), (Some("attribute_not_exists(id)"), &[])] {
-        let after_query = move |reads: Reads| async move {
-            let put =
-                Put::builder().table_name("accounts").set_item(reads.query("accounts", "id", "a").all().await?.pop());
-            Ok(Effects::new().put(put.set_condition_expression(condition.map(str::to_owned)).build()?))
-        };
-        assert_eq!(of_effects(given(), after_query), reported);
-    }
 }
 
 #[test]
@@ -322,7 +315,7 @@ fn a_put_after_a_call_of_what_was_read_before_it_is_reported() {
                 async move {
                     Ok(Effects::new().apply(match then {
                         Then::Puts => accounts().put(account),
-                        Then::PutsWithSdk => return Ok(Effects::new().put_item("accounts", &account)?),
+                        Then::PutsWithSdk => return Ok(Effects::new().write(sdk_put("accounts", &account))),
                         Then::PutsAfterReadOfHandler => accounts().put(read::<Account>(&earlier).await?),
                         Then::PutsWithCondition => accounts().put(&account).if_eq("paid", account.paid),
                         Then::ReadsAndPuts => accounts().put(read::<Account>(&reads).await?),
@@ -359,7 +352,7 @@ fn a_put_of_an_item_from_an_index_is_reported() {
     let given = || given().index("accounts", "by_paid", ["paid"]);
     assert_eq!(of_write(given, async |reads| Ok(accounts().put(find(&reads).await?))), ["unguarded-put"]);
     assert_eq!(of_write(given, async |reads| Ok(accounts().put(find(&reads).await?).if_exists())), ["unguarded-put"]);
-    let sdk = async |reads| Ok(Effects::new().put_item("accounts", &find(&reads).await?)?);
+    let sdk = async |reads| Ok(Effects::new().write(sdk_put("accounts", &find(&reads).await?)));
     assert_eq!(of_effects(given(), sdk), ["unguarded-put"]);
     let again = async |reads| {
         find(&reads).await?;
@@ -454,7 +447,7 @@ fn keeping_the_newest_value_of_an_attribute_that_is_missing_is_reported() {
             let update = Update::builder().table_name("accounts").set_key(Some(key())).update_expression("SET #at=:at");
             let update = update.condition_expression(condition).expression_attribute_names("#at", "at");
             let update = update.expression_attribute_values(":at", number(5)).build()?;
-            Ok(Effects::new().update_or(update, OnConditionFailed::Stale))
+            Ok(Effects::new().write_or(sdk_action(update), OnConditionFailed::Stale))
         }
     };
     for condition in ["#at < :at", "(#at < :at)", ":at > #at", "(attribute_exists(id) AND (:at >= #at))"] {

@@ -15,7 +15,7 @@ use oncebox::outbox::{CommitError, Transaction};
 use oncebox::quarantine::{QuarantinedMessage, Reason};
 use oncebox::time::Deadline;
 use oncebox_testing::{Given, SqsBatch, SqsMessage, database, item, text};
-use oncebox_tests::Capture;
+use oncebox_tests::{Capture, sdk_action};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -54,18 +54,18 @@ type Handler = fn(&str) -> Result<Effects, HandlerError>;
 
 /// Handlers that succeed or fail with the card number.
 const HANDLERS: [Handler; 9] = [
-    |card| Ok(Effects::new().put(put(card)?).emit(charge())),
+    |card| Ok(Effects::new().write(sdk_action(put(card)?)).emit(charge())),
     |card| Err(serde_json::from_str::<u64>(&json!(card).to_string()).unwrap_err().into()),
     |card| Err(card.parse::<Timestamp>().unwrap_err().into()),
     |card| Err(format!("2027-01-15T08:00:00Z {card}").parse::<Timestamp>().unwrap_err().into()),
     |_card| Err(HandlerError::permanent("the card is blocked")),
     |card| panic!("cannot charge {card}"),
     // The item is too large.
-    |card| Ok(Effects::new().put(put(&card.repeat(30_000))?)),
+    |card| Ok(Effects::new().write(sdk_action(put(&card.repeat(30_000))?))),
     // DynamoDB rejects two writes of one item.
-    |card| Ok(Effects::new().put(put(card)?).put(put(card)?)),
+    |card| Ok(Effects::new().write(sdk_action(put(card)?)).write(sdk_action(put(card)?))),
     // DynamoDB rejects an empty key.
-    |_card| Ok(Effects::new().put(put("")?)),
+    |_card| Ok(Effects::new().write(sdk_action(put("")?))),
 ];
 
 #[test]
@@ -123,8 +123,9 @@ async fn requests_that_dynamodb_quotes_are_not_logged() {
             reads.get("cards", item([("id", text("1"))])).await?;
             Ok::<_, HandlerError>(Effects::new())
         };
-        let commit =
-            |event: Message<Charge>| async move { Ok::<_, HandlerError>(Effects::new().put(put(&event.card)?)) };
+        let commit = |event: Message<Charge>| async move {
+            Ok::<_, HandlerError>(Effects::new().write(sdk_action(put(&event.card)?)))
+        };
         let builder = || Consumer::new("charging", database.clone()).inbox("inbox").quarantine("quarantine");
         let batch = SqsBatch::standard("q").record("1", &body()).receive_count(2).to_json();
         for consumer in [builder().on(handle).build().unwrap(), builder().on(commit).build().unwrap()] {
@@ -160,8 +161,8 @@ fn debug_output_shows_sizes_instead_of_payload() {
     let outputs: [(&dyn Debug, &str); 14] = [
         (&event, "e-1"),
         (&message, "e-1"),
-        (&Effects::new().put(put()), "<1 actions>"),
-        (&Transaction::new().put(put()), "<1 actions>"),
+        (&Effects::new().write(sdk_action(put())), "<1 actions>"),
+        (&Transaction::new().write(sdk_action(put())), "<1 actions>"),
         (&Insert::once("ledger", ["id"], secret_item()), "<2 attributes>"),
         (&Upsert::if_newer("accounts", key(), 1).set("iban", text(SECRET)), "<1 attributes>"),
         (&Upsert::next("accounts", key(), 1).set("iban", text(SECRET)).add("ibans", text(SECRET)), "<1 attributes>"),

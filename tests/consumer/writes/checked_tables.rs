@@ -7,6 +7,7 @@ use oncebox::dynamodb::Store;
 use oncebox::prelude::*;
 use oncebox::quarantine::Reason;
 use oncebox_testing::{Given, MemoryStore, Operation, Scenario, SqsMessage, item, text};
+use oncebox_tests::sdk_put;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -47,7 +48,6 @@ async fn handle(how: Message<String>, reads: Reads) -> Result<Effects, HandlerEr
         "twice" => copy(read(&reads, &checked(), "gate").await?.max(read(&reads, &checked(), "gate").await?)),
         "list" => copy(reads.all::<Gate>(checked().list("gate")).await?[0].n),
         "get" => copy(reads.get("items", gate()).await?.unwrap()["n"].as_n().unwrap().parse()?),
-        "get_as" => copy(reads.get_as::<Gate>("items", gate()).await?.unwrap().n),
         "floor" | "plain floor" => {
             let table = if *how == "floor" { checked() } else { plain() };
             copy(read(&reads, &table, "gate").await?).apply(plain().item("gate").subtract("n", 1).leaving_at_least(0))
@@ -62,7 +62,7 @@ async fn handle(how: Message<String>, reads: Reads) -> Result<Effects, HandlerEr
         }
         "sdk put" => {
             let n = read(&reads, &checked(), "gate").await?;
-            copy(n).put_item("items", &json!({"id": "gate", "n": n}))?
+            copy(n).write(sdk_put("items", &json!({"id": "gate", "n": n})))
         }
         "arn" => copy(read(&reads, &checked(), "gate").await?).apply(Table::new(ARN, ["id"]).item("gate").add("n", 1)),
         "emit" => {
@@ -103,7 +103,7 @@ fn transactions(scenario: &Scenario<Consumer>) -> Vec<Vec<aws_sdk_dynamodb::type
 #[test]
 fn only_a_read_by_key_through_a_checked_table_holds_at_the_commit() {
     let holds = ["checked", "by hand", "by hand too", "twice", "floor", "listed floor", "sdk put"].map(|how| (how, 5));
-    for (how, n) in holds.into_iter().chain(["plain", "list", "get", "get_as", "plain floor"].map(|how| (how, 1))) {
+    for (how, n) in holds.into_iter().chain(["plain", "list", "get", "plain floor"].map(|how| (how, 1))) {
         let scenario = consumer(given().strict()).before_commit(raise).when(does(how)).then_applied();
         assert_eq!(scenario.kit().memory().value::<Value>("items", "copy").unwrap()["n"], n, "{how}");
     }

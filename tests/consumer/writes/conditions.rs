@@ -5,6 +5,7 @@ use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::effect::{Effects, OnConditionFailed, Reads};
 use oncebox::event::Message;
 use oncebox_testing::{Operation, Scenario, item, number, text};
+use oncebox_tests::sdk_action;
 
 use crate::fixture::Does::Pay;
 use crate::fixture::{Payment, builder, given, paid, pay, payment};
@@ -13,7 +14,7 @@ use crate::fixture::{Payment, builder, given, paid, pay, payment};
 fn payments_with(meaning: OnConditionFailed) -> Scenario<Consumer> {
     let handle = move |event: Message<Payment>| {
         let meaning = meaning.clone();
-        async move { Ok::<_, HandlerError>(Effects::new().update_or(pay(&event.account)?, meaning)) }
+        async move { Ok::<_, HandlerError>(Effects::new().write_or(sdk_action(pay(&event.account)?), meaning)) }
     };
     given().consumer(|kit| builder(kit).on(handle).build())
 }
@@ -73,7 +74,7 @@ fn a_condition_that_keeps_the_highest_value_needs_no_placeholder_for_a_name() {
             .update_expression("SET paid = :new")
             .condition_expression("paid < :new")
             .expression_attribute_values(":new", number(5));
-        Ok::<_, HandlerError>(Effects::new().update_or(update.build()?, OnConditionFailed::Stale))
+        Ok::<_, HandlerError>(Effects::new().write_or(sdk_action(update.build()?), OnConditionFailed::Stale))
     };
     let scenario = given().consumer(|kit| builder(kit).on(raise).build());
     scenario.when(payment("a", Pay)).then_applied().then_item("accounts", ["a"], paid(5));

@@ -11,7 +11,7 @@ use oncebox::effect::{Effects, OnConditionFailed, Reads};
 use oncebox::event::Message;
 use oncebox::outbox::{CommitError, Outbox, Transaction};
 use oncebox_testing::{Fault, Given, MemoryStore, Operation, Scenario, ScriptedStore, database, item, number, text};
-use oncebox_tests::Capture;
+use oncebox_tests::{Capture, sdk_action, sdk_put};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -79,9 +79,11 @@ fn the_actions_of_the_sdk_are_guarded_too() {
     async fn write<const KIND: u8>(reads: Reads) -> Result<Effects, HandlerError> {
         let account = read(&reads, "a").await?;
         Ok(match KIND {
-            0 => Effects::new().put_item("accounts", &account)?,
+            0 => Effects::new().write(sdk_put("accounts", &account)),
             1 => Effects::new().update(pay("a")?),
-            _ => Effects::new().delete(Delete::builder().table_name("accounts").key("id", text("a")).build()?),
+            _ => {
+                Effects::new().write(sdk_action(Delete::builder().table_name("accounts").key("id", text("a")).build()?))
+            }
         })
     }
     let runs = [
@@ -134,9 +136,9 @@ fn an_item_that_is_only_read_is_guarded_on_request() {
 }
 
 #[test]
-fn the_items_of_a_query_are_guarded() {
+fn the_items_of_a_list_are_guarded() {
     async fn double(reads: Reads) -> Result<Effects, HandlerError> {
-        let found: Vec<Account> = reads.query("accounts", "id", "a").all_as().await?;
+        let found: Vec<Account> = reads.all(accounts().list("a")).await?;
         Ok(Effects::new().apply(accounts().item("a").set("paid", found[0].paid * 2)))
     }
     runs(given(), double, pays_ten).1.then_item("accounts", ["a"], paid(20));
@@ -146,7 +148,7 @@ fn the_items_of_a_query_are_guarded() {
 fn a_list_of_a_table_without_a_sort_key_guards_the_put_of_the_sdk() {
     async fn double(reads: Reads) -> Result<Effects, HandlerError> {
         let account: Account = reads.all(accounts().list("a")).await?.remove(0);
-        Ok(Effects::new().put_item("accounts", &Account { paid: account.paid * 2, ..account })?)
+        Ok(Effects::new().write(sdk_put("accounts", &Account { paid: account.paid * 2, ..account })))
     }
     runs(given(), double, pays_ten).1.then_item("accounts", ["a"], paid(20));
 }
@@ -158,7 +160,7 @@ async fn the_items_of_an_index_and_reads_that_a_program_keeps_guard_nothing() {
     let outbox = Outbox::new(database(memory.clone()), "outbox", "/test");
     let kept = outbox.run(async |reads| Ok::<_, HandlerError>((Transaction::new(), reads))).await.unwrap();
     let decide = async |reads: Reads| {
-        reads.query("accounts", "note", "n").index("notes").all().await?;
+        reads.all::<Value>(accounts().list("n").index("notes", ["note"])).await?;
         let before = read(&kept, "a").await?.paid;
         set(&memory, "paid", number(before + 1));
         Ok::<_, HandlerError>((Transaction::new().apply(accounts().item("a").set("seen", true)), before))
@@ -378,7 +380,7 @@ fn a_false_condition_keeps_its_meaning_beside_a_true_guard_or_an_addition_to_non
         reads.get_item::<Value>(&accounts(), "a").await?;
         Ok(Effects::new()
             .apply(accounts().item("a").add("paid", 1))
-            .update_or(pay("missing")?, OnConditionFailed::Stale))
+            .write_or(sdk_action(pay("missing")?), OnConditionFailed::Stale))
     };
     for given in [given(), with_none()] {
         consumer_of(given, both).when(payment("a", Pay)).then_stale();

@@ -2,6 +2,7 @@
 
 use aws_sdk_dynamodb::types::AttributeValue;
 use oncebox::consumer::HandlerError;
+use oncebox::dynamodb::{List, Table};
 use oncebox::effect::{Effects, Reads};
 use oncebox::event::Message;
 use oncebox_testing::{item, number, text};
@@ -17,10 +18,14 @@ struct Line {
     _cents: u64,
 }
 
+fn order() -> List {
+    Table::new("app", ["PK", "SK"]).list("ORDER#1")
+}
+
 #[test]
 fn the_error_names_the_field_and_the_remedy_but_no_value() {
     async fn sum(_: Message<Payment>, reads: Reads) -> Result<Effects, HandlerError> {
-        let error = reads.query("app", "PK", "ORDER#1").all_as::<Line>().await.map(drop).unwrap_err();
+        let error = reads.all::<Line>(order()).await.map(drop).unwrap_err();
         assert!(!error.to_string().contains("SECRET"), "{error}");
         Err(error)
     }
@@ -35,13 +40,13 @@ fn the_error_names_the_field_and_the_remedy_but_no_value() {
             .consumer(|kit| builder(kit).on(sum).build())
             .when(payment("a", Pay))
             .then_transient(cause)
-            .then_transient("select one with begins_with");
+            .then_transient("correct the item or the type");
     }
 }
 
 fn assert_error<T: DeserializeOwned + Send + 'static>(attribute: (&'static str, AttributeValue), cause: &str) {
     let read = |_: Message<Payment>, reads: Reads| async move {
-        let error = reads.query("app", "PK", "ORDER#1").all_as::<T>().await.map(drop).unwrap_err();
+        let error = reads.all::<T>(order()).await.map(drop).unwrap_err();
         assert!(!error.to_string().contains("SECRET"), "{error}");
         Err::<Effects, HandlerError>(error)
     };

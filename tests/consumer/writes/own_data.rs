@@ -2,11 +2,11 @@
 
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem};
 use oncebox::consumer::HandlerError;
-use oncebox::dynamodb::{DynamoStore, to_item};
+use oncebox::dynamodb::{DynamoStore, Table, to_item};
 use oncebox::effect::{Effects, Reads, Upsert};
 use oncebox::event::Message;
 use oncebox_testing::{MemoryStore, database, item, number, text};
-use oncebox_tests::{Dynoxide, TableSpec, create_table, dynamo_client};
+use oncebox_tests::{Dynoxide, TableSpec, create_table, dynamo_client, sdk_put};
 use serde::{Deserialize, Serialize};
 
 use crate::fixture::Does::Pay;
@@ -19,7 +19,7 @@ struct Line {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_query_reads_every_page_of_a_collection() {
+async fn a_list_reads_every_page_of_a_collection() {
     let emulator = Dynoxide::start().unwrap();
     let client = dynamo_client(&emulator.endpoint(), "000000000001");
     create_table(&client, TableSpec { name: "app", partition_key: "PK", sort_key: Some("SK"), index: None })
@@ -39,10 +39,10 @@ async fn a_query_reads_every_page_of_a_collection() {
         for (token, puts) in puts.chunks(100).enumerate() {
             database.store().transact(puts.to_vec(), &token.to_string()).await.unwrap();
         }
-        let order = Reads::new(database).query("app", "PK", "o-1");
-        assert_eq!((order.page(None).await.unwrap().items.len(), order.all().await.unwrap().len()), (200, 211));
-        assert!(!order.all_as::<Line>().await.unwrap_err().to_string().contains("secret"));
-        let lines: Vec<Line> = order.begins_with("SK", "LINE#").all_as().await.unwrap();
+        let (reads, order) = (Reads::new(database), || Table::new("app", ["PK", "SK"]).list("o-1"));
+        assert_eq!(reads.all::<serde_json::Value>(order()).await.unwrap().len(), 211);
+        assert!(!reads.all::<Line>(order()).await.unwrap_err().to_string().contains("secret"));
+        let lines: Vec<Line> = reads.all(order().begins_with("LINE#")).await.unwrap();
         assert!(lines.iter().map(|line| line.cents).eq(0..210));
     }
 }
@@ -58,7 +58,7 @@ struct Account {
 fn existing_actions_and_structs_are_committed_once() {
     async fn handle(_: Message<Payment>) -> Result<Effects, HandlerError> {
         let existing = vec![TransactWriteItem::builder().update(pay("a")?).build()];
-        Ok(Effects::from_iter(existing).put_item("accounts", &Account { id: "new", paid: 7, version: 1 })?)
+        Ok(Effects::from_iter(existing).write(sdk_put("accounts", &Account { id: "new", paid: 7, version: 1 })))
     }
     let scenario = given().consumer(|kit| builder(kit).on(handle).build()).when(payment("a", Pay));
     scenario.republished().then_duplicate().then_item("accounts", ["a"], paid(1)).then_item(

@@ -10,6 +10,7 @@ use oncebox::effect::{Effects, OnConditionFailed, Reads};
 use oncebox::event::Message;
 use oncebox::outbox::{CommitError, Outbox, Transaction};
 use oncebox_testing::{Given, MemoryStore, item, number, text};
+use oncebox_tests::{sdk_action, sdk_put};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -69,8 +70,8 @@ fn a_long_number_stays_a_number_in_a_type_that_takes_any_value() {
         _: Message<Payment>,
         reads: Reads,
     ) -> Result<Effects, HandlerError> {
-        let account: Option<T> = reads.get_as("accounts", item([("id", text("a"))])).await?;
-        Ok(Effects::new().put_item("accounts", &account.unwrap())?)
+        let account: Option<T> = reads.get_item(&Table::new("accounts", ["id"]), "a").await?;
+        Ok(Effects::new().write(sdk_put("accounts", &account.unwrap())))
     }
     for scenario in [
         with_balance(number(LONG)).consumer(|kit| builder(kit).on(put_back::<Value>).build()),
@@ -242,7 +243,7 @@ fn the_kit_refuses_more_operators_than_dynamodb_allows() {
         let check = ConditionCheck::builder().table_name("accounts").key("id", text("a"));
         let check =
             check.condition_expression(vec![term; count].join(" AND ")).expression_attribute_values(":0", number(0));
-        commit(given(), Transaction::new().check(check.build().unwrap()))
+        commit(given(), Transaction::new().write(sdk_action(check.build().unwrap())))
     };
     for (term, most) in [("paid = :0", 150), ("paid IN (:0, :0)", 150), ("size(id) > :0", 100), ("NOT paid < :0", 100)]
     {

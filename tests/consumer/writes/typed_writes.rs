@@ -11,6 +11,7 @@ use oncebox::event::Message;
 use oncebox::outbox::{CommitError, Transaction};
 use oncebox::quarantine::Reason;
 use oncebox_testing::{Scenario, item, number, text};
+use oncebox_tests::sdk_put;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -144,8 +145,7 @@ fn every_read_is_equally_exact() {
     }
     async fn read(_: Message<Payment>, reads: Reads) -> Result<Effects, HandlerError> {
         assert_eq!(reads.get_item(&accounts(), "long").await?, expected());
-        assert_eq!(reads.get_as("accounts", item([("id", text("long"))])).await?, expected());
-        assert_eq!(reads.query("accounts", "id", "long").all_as().await?.pop(), expected());
+        assert_eq!(reads.all(accounts().list("long")).await?.pop(), expected());
         Ok(Effects::new())
     }
     let stored = item([("id", text("long")), ("paid", number(LONG)), ("large", number(1_u128 << 100))]);
@@ -273,7 +273,7 @@ fn two_writes_of_one_item_are_named() {
     let firsts: [fn() -> Effects; 3] = [
         || Effects::new().apply(accounts().item("a").if_exists()),
         || Effects::new().update(pay("a").unwrap()),
-        || Effects::new().put_item("accounts", &json!({"id": "a", "paid": 3})).unwrap(),
+        || Effects::new().write(sdk_put("accounts", &json!({"id": "a", "paid": 3}))),
     ];
     for first in firsts {
         delivered(move || first().apply(other()).apply(accounts().item("a").add("paid", 1)))

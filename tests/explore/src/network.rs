@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
 
+use aws_sdk_dynamodb::operation::query::QueryInput;
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
 use futures::future::BoxFuture;
 use jiff::Timestamp;
@@ -453,6 +454,10 @@ impl Store for Network {
             // A query that finds nothing gets no number, so that the empty shards do not multiply the faults.
             if page.items.is_empty() { Ok(page) } else { self.read(table, Box::pin(ready(Ok(page)))).await }
         })
+    }
+
+    fn list(&self, _: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
+        unreachable!("only the handlers that overlap list items")
     }
 
     fn delete_batch<'a>(&'a self, _: &'a str, _: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {

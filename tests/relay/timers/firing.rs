@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_sdk_dynamodb::operation::query::QueryInput;
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
 use futures::future::{BoxFuture, join_all};
 use oncebox::config::Reader;
@@ -278,6 +279,10 @@ impl Store for OtherKeys {
         start: Option<Item>,
     ) -> BoxFuture<'a, Result<Page, StoreError>> {
         self.0.query_due(table, shard, until, start)
+    }
+
+    fn list(&self, request: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
+        self.0.list(request)
     }
 
     fn delete_batch<'a>(&'a self, table: &'a str, keys: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aws_sdk_dynamodb::types::{Put, TransactWriteItem};
 use aws_sdk_dynamodb::types::{TransactWriteItem, Update};
 use oncebox::consumer::HandlerError;
 use oncebox::decode::{self, Decoder};
@@ -175,7 +176,11 @@ pub(crate) async fn write(writes: Writes, event: Message<BalanceMoved>, reads: R
             Effects::new().apply(accounts.insert(WholeAccount { id: fact.name.clone(), ..whole(n) }))
         }
         Writes::Put => Effects::new().apply(accounts.put(whole(0))),
-        Writes::SdkPut => Effects::new().put_item("effects", &whole(0))?,
+        Writes::SdkPut => {
+            let put =
+                Put::builder().table_name("effects").set_item(Some(oncebox::dynamodb::to_item(&whole(0))?)).build()?;
+            Effects::new().write(TransactWriteItem::builder().put(put).build())
+        }
         Writes::Typed => Effects::new().apply(account.add("n", 1)),
         Writes::Sdk => {
             let update = Update::builder().table_name("effects").key("id", text(&fact.account));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use aws_sdk_dynamodb::operation::query::QueryInput;
 use aws_sdk_dynamodb::types::{AttributeValue, Put, TransactWriteItem, Update};
 use futures::future::BoxFuture;
 use oncebox::dynamodb::{CancelCode, CancelReason, Item, Page, Query, Store, StoreError, WriteError};
@@ -256,6 +257,10 @@ impl Store for Network {
         let world = Arc::clone(&self.0);
         let page = async move { Ok(lock(&world.due_index).query(&world, shard, until, start.as_ref())) };
         self.send(latency::PAGE, self.failure(), page)
+    }
+
+    fn list(&self, _: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
+        unreachable!("only the generated handlers list items, through their own connection")
     }
 
     fn delete_batch<'a>(&'a self, table: &'a str, mut keys: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {

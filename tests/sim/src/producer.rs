@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_sdk_dynamodb::types::Put;
+use aws_sdk_dynamodb::types::TransactWriteItem;
 use oncebox::event::Emit;
 use oncebox::inbox::IdempotentRequest;
 use oncebox::outbox::{CommitError, Transaction};
@@ -115,7 +116,8 @@ impl Order {
     fn transaction(&self, world: &World) -> Transaction {
         let account = item([("id", text(&self.fact.account)), ("cents", number(self.fact.cents))]);
         let account = Put::builder().table_name("accounts").set_item(Some(account)).build().unwrap();
-        let mut transaction = Transaction::new().put(self.put()).put(account);
+        let action = |put| TransactWriteItem::builder().put(put).build();
+        let mut transaction = Transaction::new().write(action(self.put())).write(action(account));
         for (topic, sequence, fact) in self.events() {
             let event =
                 if topic == Topic::Orders { Emit::new(&OrderPlaced(fact)) } else { Emit::new(&BalanceMoved(fact)) };

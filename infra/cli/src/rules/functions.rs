@@ -14,8 +14,8 @@ impl Doctor<'_> {
                     "guards",
                     function.owner(),
                     "it has GUARDS=off",
-                    "handlers that read and write the same item at the same time lose updates",
-                    "change the handlers as docs/appendix/old-upgrades.md describes, and remove the setting",
+                    "it does not start, or loses updates if it is older than 0.2",
+                    "change the handlers as CHANGELOG.md describes for 0.2.0, and remove the setting",
                 );
             }
             if facts.without_logs.contains(&function.name) {

@@ -54,7 +54,10 @@ async fn book(event: Message<Paid>) -> Result<Effects, HandlerError> {
         .condition_expression("attribute_exists(id)")
         .expression_attribute_values(":cents", number(event.cents))
         .build()?;
-    let effects = Effects::new().update_or(update, OnConditionFailed::Permanent("no such account".into()));
+    let effects = Effects::new().write_or(
+        aws_sdk_dynamodb::types::TransactWriteItem::builder().update(update).build(),
+        OnConditionFailed::Permanent("no such account".into()),
+    );
     Ok(effects.emit(Emit::new(&Booked { account: event.account.clone() })))
 }
 

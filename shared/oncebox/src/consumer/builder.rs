@@ -15,7 +15,7 @@ use super::unhandled::Unhandled;
 use super::{Config, Consumer, Handler, Queue};
 use crate::config::Reader;
 use crate::decode::{Decoder, Decoders};
-use crate::dynamodb::Database;
+use crate::dynamodb::{Database, guard};
 use crate::effect::UpsertNext;
 use crate::engine::Committer;
 use crate::event::{Envelope, Event};
@@ -117,6 +117,9 @@ pub enum BuildError {
         /// The parts of the sum.
         window: InboxWindowTooShort,
     },
+    /// The environment of the process has `GUARDS=off`.
+    #[error("GUARDS {}", guard::setting::REFUSAL)]
+    GuardsOff,
     /// The times of [`Builder::restore_span`] cannot be those of restores.
     #[error("consumer {consumer:?}: {problem}")]
     RestoreSpan {
@@ -275,9 +278,6 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         #[cfg(feature = "http")]
         builder.inner.processor.calls.configure(config);
         builder.inner.processor.raised_window = config.raised_window.or(builder.inner.processor.raised_window);
-        if let Some(guards) = config.guards {
-            builder.inner.processor.committer.database.guards = guards;
-        }
         if let Some(spans) = &config.restore_spans {
             builder.inner.processor.committer.restore_spans = spans.clone();
         }
@@ -550,6 +550,9 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// # Errors
     /// Returns [`BuildError`] if the consumer could not work.
     pub fn build(mut self) -> Result<Consumer<S>, BuildError> {
+        if guard::setting::is_off_in_process() {
+            return Err(BuildError::GuardsOff);
+        }
         match self.mistakes().into_iter().next() {
             Some(mistake) => Err(mistake),
             None => Ok(self.finish()),

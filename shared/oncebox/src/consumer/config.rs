@@ -3,7 +3,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crate::config::Reader;
-use crate::dynamodb::guard::Guards;
+use crate::dynamodb::guard;
 use crate::inbox::spans::Spans;
 use crate::inbox::{InboxTable, RaisedWindow, Retention};
 
@@ -44,7 +44,6 @@ pub struct Config {
     pub(super) restore_spans: Option<Spans>,
     /// `RETRY_HOURS`, default 48: how long a failing message is retried before it is quarantined.
     pub retry_window: Duration,
-    pub(super) guards: Option<Guards>,
     /// `CIRCUIT_BREAKER`, if it is set.
     pub(super) circuit_breaker: Option<bool>,
     /// The time between two calls that follows from `CALLS_PER_SECOND`.
@@ -76,13 +75,13 @@ impl Config {
     }
 
     fn read_rest(reader: &mut Reader, inbox: Option<InboxTable>) -> Self {
+        guard::setting::check(reader);
         Self {
             inbox_table: inbox.as_ref().map(|inbox| inbox.name().to_owned()),
             inbox_attributes: inbox.unwrap_or_else(|| InboxTable::new("")),
             quarantine_table: reader.string("QUARANTINE_TABLE"),
             max_receive_count: reader.optional("MAX_RECEIVE_COUNT"),
             retention: Retention::read(reader),
-            guards: Guards::read(reader),
             circuit_breaker: reader.optional("CIRCUIT_BREAKER"),
             call_interval: reader.optional("CALLS_PER_SECOND").map(|CallInterval(interval)| interval),
             retry_window: Duration::from_secs(3600 * u64::from(reader.parse_or("RETRY_HOURS", DEFAULT_RETRY_HOURS))),

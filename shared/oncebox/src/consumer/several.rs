@@ -24,7 +24,6 @@ use super::invocation::Invocation;
 use super::progress::{EventState, Progress};
 use super::result::RecordResult;
 use crate::dynamodb::Place;
-use crate::dynamodb::guard::Guards;
 use crate::engine::{InboxLookup, Verdict};
 use crate::quarantine::{Reason, SEVERAL_EVENTS, StoredProgress};
 use crate::time::Deadline;
@@ -114,8 +113,7 @@ impl MessageDelivery<'_> {
         let Self { processor, entry, invocation, .. } = *self;
         let (coordinator, message) = (&invocation.coordinator, entry.index);
         let (mut positions, mut running) = (positions.into_iter().peekable(), FuturesOrdered::new());
-        // Without guards, nothing would show that an early start has missed a write.
-        let can_start_early = entry.record.fifo_group().is_none() && processor.committer.database.guards == Guards::On;
+        let can_start_early = entry.record.fifo_group().is_none();
         let mut continues = true;
         loop {
             let next = positions.next_if(|_| continues);

@@ -118,17 +118,7 @@ impl Store for DynamoStore {
     }
 
     fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> PageRead<'a> {
-        self.query_prefix(query, "", "", start)
-    }
-
-    fn query_prefix<'a>(
-        &'a self,
-        query: Query<'a>,
-        sort_key: &'a str,
-        prefix: &'a str,
-        start: Option<Item>,
-    ) -> PageRead<'a> {
-        let mut request = self
+        let request = self
             .client
             .query()
             .table_name(query.table)
@@ -139,12 +129,6 @@ impl Store for DynamoStore {
             .expression_attribute_values(":value", string(query.value))
             .set_exclusive_start_key(start)
             .limit(page_size());
-        if !prefix.is_empty() {
-            request = request
-                .key_condition_expression("#key = :value AND begins_with(#sort, :prefix)")
-                .expression_attribute_names("#sort", sort_key)
-                .expression_attribute_values(":prefix", string(prefix));
-        }
         Box::pin(send_query(request))
     }
 

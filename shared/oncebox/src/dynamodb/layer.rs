@@ -52,16 +52,6 @@ impl<L: Layer> Store for Layered<L> {
         self.0.inner().query(query, start)
     }
 
-    fn query_prefix<'a>(
-        &'a self,
-        query: Query<'a>,
-        sort_key: &'a str,
-        prefix: &'a str,
-        start: Option<Item>,
-    ) -> PageRead<'a> {
-        self.0.inner().query_prefix(query, sort_key, prefix, start)
-    }
-
     fn query_due<'a>(&'a self, table: &'a str, shard: u8, until: i64, start: Option<Item>) -> PageRead<'a> {
         self.0.inner().query_due(table, shard, until, start)
     }

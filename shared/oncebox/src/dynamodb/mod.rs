@@ -59,8 +59,8 @@ pub(crate) use schema::Schema;
 pub(crate) use shared_reads::sharing_reads;
 pub(crate) use store::{DUE_AT, DUE_SHARD, PAGE_SIZE};
 pub use store::{Page, Query, Store};
+pub(crate) use structs::mismatch;
 pub use structs::{NotAnItem, to_item};
-pub(crate) use structs::{mismatch, to_put};
 pub(crate) use table::{
     Action, Actions, INVALID_KEY, INVALID_TOKEN, Intent, Orderings, Review, TOKEN_REFUSAL, Written,
 };

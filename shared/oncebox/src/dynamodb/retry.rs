@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::attempts::{Attempts, Backoff, FailedWrite, Limit, SentWrite};
-use super::guard::{Guards, note_request, read_log};
+use super::guard::{note_request, read_log};
 use super::item_id::table_of;
 use super::layer::{Layer, Layered};
 use super::{Item, Store, StoreError, WriteError};
@@ -35,7 +35,6 @@ pub struct Database {
     ids: Arc<dyn IdGenerator>,
     pub(crate) backoff: Backoff,
     limit: Limit,
-    pub(crate) guards: Guards,
     #[cfg(feature = "consumer")]
     pub(super) pace: Arc<Mutex<super::pace::Pace>>,
     pub(crate) reporter: Arc<Reporter>,
@@ -51,7 +50,6 @@ impl Database {
             ids: Arc::new(RandomIds),
             backoff: Backoff::default(),
             limit: Limit::NONE,
-            guards: Guards::of_process(),
             #[cfg(feature = "consumer")]
             pace: Arc::default(),
             reporter: Arc::default(),

@@ -5,7 +5,6 @@ use aws_sdk_dynamodb::operation::query::QueryInput;
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
 use futures::future::BoxFuture;
 
-use super::attributes::Attributes;
 use super::{Item, StoreError, WriteError};
 
 /// Items that one page of a scan or a query can have.
@@ -106,50 +105,24 @@ pub trait Store: Debug + Send + Sync + 'static {
     /// Returns [`StoreError`] if the read failed.
     fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>>;
 
-    /// Reads one page of the items that `query` selects and whose `sort_key` begins with `prefix`. The page can be empty
-    /// although more follow.
-    ///
-    /// # Errors
-    /// Returns [`StoreError`] if the read failed.
-    fn query_prefix<'a>(
-        &'a self,
-        query: Query<'a>,
-        sort_key: &'a str,
-        prefix: &'a str,
-        start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
-        Box::pin(async move {
-            let mut page = self.query(query, start).await?;
-            page.items.retain(|item| item.string(sort_key).is_some_and(|value| value.starts_with(prefix)));
-            Ok(page)
-        })
-    }
-
     /// Reads one page of the index `due` of a timers table: the keys of the items whose `due_shard` is `shard` and whose
     /// `due_at` is at most `until`, the soonest first.
     ///
     /// # Errors
-    /// Returns [`StoreError`] if the read failed. The default always fails, so a store around another one must forward this.
+    /// Returns [`StoreError`] if the read failed.
     fn query_due<'a>(
         &'a self,
         table: &'a str,
         shard: u8,
         until: i64,
         start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
-        let _ = (shard, until, start);
-        let problem = "this Store does not implement query_due, which timers need";
-        Box::pin(std::future::ready(Err(StoreError::new("Query", table, "request", problem))))
-    }
+    ) -> BoxFuture<'a, Result<Page, StoreError>>;
 
     /// Sends the `Query` of a [`List`](super::List), or a `Scan` if `request` has no key condition.
     ///
     /// # Errors
-    /// Returns [`StoreError`] if the read failed. The default always fails, so a store around another one must forward this.
-    fn list(&self, request: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
-        let (table, problem) = (request.table_name.unwrap_or_default(), "this Store does not implement list");
-        Box::pin(std::future::ready(Err(StoreError::new("Query", &table, "request", problem))))
-    }
+    /// Returns [`StoreError`] if the read failed.
+    fn list(&self, request: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>>;
 
     /// Deletes at most 25 items with `BatchWriteItem`, and returns the keys that DynamoDB did not process.
     ///

@@ -2,7 +2,7 @@
 
 use std::any::type_name;
 
-use aws_sdk_dynamodb::types::{AttributeValue, Put};
+use aws_sdk_dynamodb::types::AttributeValue;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -54,10 +54,6 @@ fn unwrap_numbers(value: &mut AttributeValue) {
         },
         _ => {}
     }
-}
-
-pub(crate) fn to_put<T: Serialize>(table: String, value: &T) -> Result<Put, NotAnItem> {
-    Put::builder().table_name(table).set_item(Some(to_item(value)?)).build().map_err(|_| NotAnItem(type_name::<T>()))
 }
 
 /// Says why an item cannot be read as `T`, and what to do. The error of `serde_dynamo` can quote the item.

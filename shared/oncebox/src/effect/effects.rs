@@ -1,11 +1,10 @@
 use std::fmt::Display;
 
-use aws_sdk_dynamodb::types::{ConditionCheck, Delete, Put, TransactWriteItem, Update};
-use serde::Serialize;
+use aws_sdk_dynamodb::types::{TransactWriteItem, Update};
 
 use super::due::Due;
 use super::outgoing::Outgoing;
-use crate::dynamodb::{Action, Actions, NotAnItem, Write, to_put};
+use crate::dynamodb::{Action, Actions, Write};
 use crate::event::{Emit, Event};
 
 /// Writes and events that the consumer commits together with the inbox key, in one transaction.
@@ -69,55 +68,10 @@ impl Effects {
         self.push(Action::Typed(write), on_condition_failed)
     }
 
-    /// Adds a put.
-    #[doc(hidden)]
-    pub fn put(self, put: Put) -> Self {
-        self.put_or(put, OnConditionFailed::Rerun)
-    }
-
-    /// Adds a put, and sets what happens if its condition is false.
-    #[doc(hidden)]
-    pub fn put_or(self, put: Put, on_condition_failed: OnConditionFailed) -> Self {
-        self.write_or(TransactWriteItem::builder().put(put).build(), on_condition_failed)
-    }
-
-    /// Adds a put of a struct, which replaces an existing item.
-    ///
-    /// # Errors
-    /// Returns [`NotAnItem`] if `serde_dynamo` cannot convert the value.
-    #[doc(hidden)]
-    pub fn put_item(self, table: impl Into<String>, value: &impl Serialize) -> Result<Self, NotAnItem> {
-        Ok(self.put(to_put(table.into(), value)?))
-    }
-
     /// Adds an update that you have built with the SDK, for what a table cannot express: nested attributes, `OR` and list
     /// functions.
     pub fn update(self, update: Update) -> Self {
-        self.update_or(update, OnConditionFailed::Rerun)
-    }
-
-    /// Adds an update, and sets what happens if its condition is false.
-    #[doc(hidden)]
-    pub fn update_or(self, update: Update, on_condition_failed: OnConditionFailed) -> Self {
-        self.write_or(TransactWriteItem::builder().update(update).build(), on_condition_failed)
-    }
-
-    /// Adds a delete.
-    #[doc(hidden)]
-    pub fn delete(self, delete: Delete) -> Self {
-        self.delete_or(delete, OnConditionFailed::Rerun)
-    }
-
-    /// Adds a delete, and sets what happens if its condition is false.
-    #[doc(hidden)]
-    pub fn delete_or(self, delete: Delete, on_condition_failed: OnConditionFailed) -> Self {
-        self.write_or(TransactWriteItem::builder().delete(delete).build(), on_condition_failed)
-    }
-
-    /// Adds a condition on an item that the transaction does not write, and sets what happens if it is false.
-    #[doc(hidden)]
-    pub fn check_or(self, check: ConditionCheck, on_condition_failed: OnConditionFailed) -> Self {
-        self.write_or(TransactWriteItem::builder().condition_check(check).build(), on_condition_failed)
+        self.write(TransactWriteItem::builder().update(update).build())
     }
 
     /// Adds an event, which inherits trace and correlation from the event that the handler received. The consumer

@@ -87,7 +87,7 @@ pub use effects::{Effects, OnConditionFailed};
 #[cfg(feature = "consumer")]
 pub use insert::Insert;
 pub(crate) use outgoing::{Outgoing, TimerChange, TimerKey};
-pub use reads::{Collection, Reads};
+pub use reads::Reads;
 #[cfg(feature = "consumer")]
 pub use upsert::{Upsert, UpsertNext};
 

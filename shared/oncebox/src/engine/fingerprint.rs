@@ -44,7 +44,7 @@ impl Fingerprint {
 /// Covers the attributes that the handler could see, and all attributes of an item that it also writes.
 fn of_reads(seen: &Seen, is_written: impl Fn(Address<'_>) -> bool) -> Option<Checksum> {
     let of_read = |read: &Sighting| {
-        let (key, is_written) = (Checksum::of_attributes(&read.key), read.address().is_some_and(&is_written));
+        let (key, is_written) = (Checksum::of_attributes(&read.key), is_written(read.address()));
         let counts = |name: &str| (is_written || read.view.has(name)) && !is_dated_marker(name);
         let item = read.item.as_ref().map(|item| Checksum::of_attributes(item.iter().filter(|(name, _)| counts(name))));
         item.map_or(key, |item| key.then(item))

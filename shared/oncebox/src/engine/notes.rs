@@ -71,7 +71,7 @@ impl ReceiptNotes {
         // A query counts as a read of its whole table, because a new item can change its result.
         let queries = seen.queried.iter().map(|table| Written::new(table, None, false));
         let others = seen.sightings.iter().filter(|one| !seen.queried.contains(&one.table));
-        notes.reads = queries.chain(others.map(|one| Written::new(&one.table, one.id.as_ref(), false))).collect();
+        notes.reads = queries.chain(others.map(|one| Written::new(&one.table, Some(&one.id), false))).collect();
 
         (notes.items, notes.footprints, notes.updates) = Default::default();
         let mut updates = actions.iter().filter_map(TransactWriteItem::update);

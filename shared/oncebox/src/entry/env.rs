@@ -8,8 +8,7 @@ use aws_config::SdkConfig;
 use crate::config::Reader;
 #[cfg(feature = "consumer")]
 use crate::consumer::{self, Builder, Consumer, Queue};
-use crate::dynamodb::guard::Guards;
-use crate::dynamodb::{Database, Table};
+use crate::dynamodb::{Database, Table, guard};
 #[cfg(feature = "http")]
 use crate::http::{self, HttpTransport, Provider, Transport};
 use crate::outbox::{self, Outbox};
@@ -72,7 +71,7 @@ pub(super) fn take_settings(settings: &mut Reader) -> Reader {
 impl Env {
     pub(super) fn new(mut parts: EnvParts) -> Self {
         let mut settings = take_settings(&mut parts.settings).strict();
-        parts.database.guards = Guards::read(&mut settings).unwrap_or(parts.database.guards);
+        guard::setting::check(&mut settings);
         let env = Self {
             settings: settings.into(),
             parts,

@@ -31,7 +31,7 @@ use serde::de::DeserializeOwned;
 use super::missing::Missing;
 use super::{Countdowns, Destination, Routes, Row, Transaction};
 use crate::dynamodb::guard::read_log::{self, Source};
-use crate::dynamodb::guard::{Seen, Sighting, View};
+use crate::dynamodb::guard::{self, Seen, Sighting, View};
 use crate::dynamodb::{
     Address, CancelCode, Database, FailedWrite, Intent, Item, Review, StoreError, Table, WriteError, check_size,
 };
@@ -171,8 +171,21 @@ redacted_debug!(CommitError);
 
 impl Outbox {
     /// Writes events to `table`, all with the same CloudEvents `source`, such as `/shop/order-api`.
+    ///
+    /// # Panics
+    /// Panics if the environment of the process has `GUARDS=off`, which oncebox no longer supports.
     #[must_use]
     pub fn new(database: Database, table: impl Into<Arc<str>>, source: impl Into<Arc<str>>) -> Self {
+        assert!(!guard::setting::is_off_in_process(), "GUARDS {}", guard::setting::REFUSAL);
+        Self::with_checked_settings(database, table, source)
+    }
+
+    /// Creates an outbox for a [`Config`](super::Config), whose reader reports `GUARDS=off` among the other mistakes.
+    pub(super) fn with_checked_settings(
+        database: Database,
+        table: impl Into<Arc<str>>,
+        source: impl Into<Arc<str>>,
+    ) -> Self {
         Self {
             database,
             table: table.into(),
@@ -254,7 +267,7 @@ impl Outbox {
     ) -> Result<Option<T>, StoreError> {
         let key = table.key_to_read(key)?;
         let item = self.database.get(table.name(), key.clone()).await?;
-        read_log::note(table.name(), item.is_some().then_some(key), true, View::of::<T>(), Source::NoRun);
+        read_log::note(table.name(), item.is_some().then_some(key), View::of::<T>(), Source::NoRun);
         table.parse(item)
     }
 

@@ -1,6 +1,6 @@
 use super::{Destination, Outbox, Routes};
 use crate::config::Reader;
-use crate::dynamodb::Database;
+use crate::dynamodb::{Database, guard};
 use crate::inbox::InboxTable;
 use crate::inbox::spans::Spans;
 
@@ -36,6 +36,7 @@ impl Config {
 
     /// Reads the settings, of which `EVENT_SOURCE` is optional if there is a `default_source`.
     pub(crate) fn read_with_source(reader: &mut Reader, default_source: Option<&str>) -> Self {
+        guard::setting::check(reader);
         let config = Self {
             table: reader.string("OUTBOX_TABLE"),
             source: match default_source {
@@ -71,7 +72,8 @@ impl Config {
     }
 
     pub(crate) fn new_outbox(&self, database: Database) -> Outbox {
-        let mut outbox = Outbox::new(database, self.table.as_str(), self.source.as_str()).routes(self.routes.clone());
+        let mut outbox = Outbox::with_checked_settings(database, self.table.as_str(), self.source.as_str())
+            .routes(self.routes.clone());
         outbox.timers = self.timers.as_deref().map(Into::into);
         outbox.restore_spans = self.restore_spans.clone();
         match self.inbox.clone() {

@@ -1,10 +1,9 @@
 use std::fmt::Display;
 
-use aws_sdk_dynamodb::types::{ConditionCheck, Delete, Put, TransactWriteItem, Update};
-use serde::Serialize;
+use aws_sdk_dynamodb::types::{TransactWriteItem, Update};
 
 use super::Due;
-use crate::dynamodb::{Action, Actions, NotAnItem, Write, to_put};
+use crate::dynamodb::{Action, Actions, Write};
 use crate::effect::Outgoing;
 use crate::event::{Emit, Event};
 use crate::inbox::IdempotentRequest;
@@ -44,37 +43,10 @@ impl Transaction {
         self
     }
 
-    /// Adds a put.
-    #[doc(hidden)]
-    pub fn put(self, put: Put) -> Self {
-        self.write(TransactWriteItem::builder().put(put).build())
-    }
-
-    /// Adds a put of a struct, which replaces an existing item.
-    ///
-    /// # Errors
-    /// Returns [`NotAnItem`] if `serde_dynamo` cannot convert the value.
-    #[doc(hidden)]
-    pub fn put_item(self, table: impl Into<String>, value: &impl Serialize) -> Result<Self, NotAnItem> {
-        Ok(self.put(to_put(table.into(), value)?))
-    }
-
     /// Adds an update that you have built with the SDK, for what a table cannot express: nested attributes, `OR` and list
     /// functions.
     pub fn update(self, update: Update) -> Self {
         self.write(TransactWriteItem::builder().update(update).build())
-    }
-
-    /// Adds a delete.
-    #[doc(hidden)]
-    pub fn delete(self, delete: Delete) -> Self {
-        self.write(TransactWriteItem::builder().delete(delete).build())
-    }
-
-    /// Adds a condition on an item that the transaction does not write.
-    #[doc(hidden)]
-    pub fn check(self, check: ConditionCheck) -> Self {
-        self.write(TransactWriteItem::builder().condition_check(check).build())
     }
 
     /// Adds an event, which the relay publishes after the commit. Pass an [`Emit`] to set a sequence, a route or extensions.

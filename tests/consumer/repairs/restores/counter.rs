@@ -13,6 +13,7 @@ use oncebox::event::Message;
 use oncebox::http::{HttpCall, Request};
 use oncebox::restore::Doubt;
 use oncebox_testing::{item, number, text};
+use oncebox_tests::sdk_put;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -99,7 +100,7 @@ pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, 
         "spend" if seen < amount => effects,
         "spend" => effects.apply(shared.set("n", seen - amount)),
         "put" => effects.apply(data().put(json!({"id": "stock", "n": seen + amount}))).emit(told(seen)),
-        "raw" => effects.put_item("data", &json!({"id": "order", "n": amount}))?,
+        "raw" => effects.write(sdk_put("data", &json!({"id": "order", "n": amount}))),
         "log" => effects.apply(shared.set("logged", true)).apply(data().put(json!({"id": step.id()}))),
         "pick" => effects.apply(data().item(if seen > 10 { "3" } else { "other" }).set("n", 7)),
         "untag" => effects.apply(shared.remove("tags")),

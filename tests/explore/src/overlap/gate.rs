@@ -170,6 +170,10 @@ impl Store for Gate {
         unreachable!("these handlers do not query")
     }
 
+    fn query_due<'a>(&'a self, _: &'a str, _: u8, _: i64, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
+        unreachable!("a consumer does not fire timers")
+    }
+
     fn delete_batch<'a>(&'a self, _: &'a str, _: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
         unreachable!("only the relay deletes in batches")
     }

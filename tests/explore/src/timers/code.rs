@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_sdk_dynamodb::types::ConditionCheck;
+use aws_sdk_dynamodb::types::TransactWriteItem;
 use jiff::{SignedDuration, Timestamp};
 use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::dynamodb::{Database, Table};
@@ -135,7 +136,11 @@ pub(super) async fn consume(scenario: &Scenario, body: &str, database: Database)
         let effects = Effects::new().apply(Table::new(EFFECTS, ["id"]).item(counter(&event.name)).add("n", 1));
         let is_open = ConditionCheck::builder().table_name(EFFECTS).set_key(Some(key(EVENTS[CANCEL])));
         let is_open = is_open.condition_expression("attribute_not_exists(id)").build().unwrap();
-        returns(if has_condition { effects.check_or(is_open, OnConditionFailed::Stale) } else { effects })
+        returns(if has_condition {
+            effects.write_or(TransactWriteItem::builder().condition_check(is_open).build(), OnConditionFailed::Stale)
+        } else {
+            effects
+        })
     };
     let builder = Consumer::with_state("expiry", database.clone(), ()).inbox(INBOX).quarantine(QUARANTINE);
     let consumer = builder.on(expire).build().unwrap();

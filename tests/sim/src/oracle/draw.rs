@@ -271,7 +271,7 @@ impl Draw {
             Shape::Numbers => self.fields(&Field::NUMBERS),
             Shape::Status => self.fields(&Field::STATUS),
         };
-        let is_sdk = self.is_sdk() && (place, method) != (Place::AllLines, Method::Get);
+        let is_sdk = self.is_sdk();
         let below = Test::Below(self.one_of(&[1, 3, 30]));
         let test = if matches!(shape, Shape::Row | Shape::Numbers) && !is_sdk && self.percent(25) {
             looks_at.retain(|field| *field != Field::Stock);
@@ -323,14 +323,14 @@ impl Draw {
                 self.one_of(&[Method::Outbox, Method::OwnReads, Method::OwnClient])
             }
         } else {
-            self.one_of(&[Method::GetItem, Method::GetItem, Method::GetAs, Method::Get])
+            self.one_of(&[Method::GetItem, Method::GetItem, Method::Prefix, Method::Get])
         }
     }
 
     /// Returns a step whose guard does not cover what it relies on, or that stores a set as a list.
     fn careless_step(&mut self, place: Place) -> Option<Step> {
         let plain_fields = Vec::from_iter(Field::all().into_iter().filter(|field| *field != Field::Tags));
-        let (fields, method) = (self.fields(&plain_fields), self.one_of(&[Method::GetItem, Method::GetAs]));
+        let (fields, method) = (self.fields(&plain_fields), self.one_of(&[Method::GetItem, Method::Prefix]));
         let (read, looks_at, [then, otherwise]) = match place {
             Place::AllLines if self.style == Style::Careless => {
                 let put = || Write::Put(fields.clone());

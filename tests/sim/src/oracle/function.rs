@@ -215,21 +215,19 @@ impl Tables for (&App, &Reads) {
         let plain = |item: Item| convert::<T>(&from_item(&item));
         if keys.len() == 1 {
             return Ok(vec![match method {
-                Method::GetItem | Method::OwnReads => reads.get_item(table, key.attributes()).await?,
-                Method::GetAs => reads.get_as(key.table(), to_item(&key.attributes())).await?,
+                Method::GetItem | Method::Prefix | Method::OwnReads => reads.get_item(table, key.attributes()).await?,
                 Method::Get => reads.get(key.table(), to_item(&key.attributes())).await?.map(plain),
                 Method::Outbox => app.outbox.get_item(table, key.attributes()).await?,
                 Method::OwnClient => app.connection.get(key.table(), to_item(&key.attributes())).await?.map(plain),
                 Method::Index => unreachable!("an index has all lines"),
             }]);
         }
-        let (list, query) = (table.list(key.partition()), reads.query(LINES, "pk", key.partition()));
+        let list = table.list(key.partition());
         let mut lines: Vec<T> = match method {
             // The filter sees other attributes than most handlers, which must change no result and no report.
             Method::GetItem => reads.all(list.filter(|_: Status| true)).await?,
-            Method::OwnReads => reads.all(list).await?,
-            Method::GetAs => query.begins_with("sk", "line-").all_as().await?,
-            Method::Get => query.all().await?.into_iter().map(plain).collect(),
+            Method::Get | Method::OwnReads => reads.all(list).await?,
+            Method::Prefix => reads.all(list.begins_with("line-")).await?,
             Method::Index => reads.all(list.index(INDEX.0, INDEX.1)).await?,
             Method::Outbox | Method::OwnClient => unreachable!("these read single items"),
         };
@@ -413,6 +411,10 @@ impl Store for Connection {
 
     fn scan<'a>(&'a self, _: &'a str, _: Option<&'a str>, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
         unreachable!("a consumer does not scan")
+    }
+
+    fn query_due<'a>(&'a self, _: &'a str, _: u8, _: i64, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
+        unreachable!("a consumer does not fire timers")
     }
 
     fn delete_batch<'a>(&'a self, _: &'a str, _: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {

@@ -90,7 +90,8 @@ pub(super) struct Read {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Method {
     GetItem,
-    GetAs,
+    /// Reads one item as `GetItem` does, and lists the lines by the prefix of their sort key.
+    Prefix,
     Get,
     /// Lists all lines through an index.
     Index,
@@ -231,7 +232,7 @@ impl Place {
 
 impl Method {
     pub(super) fn guards(self) -> bool {
-        matches!(self, Self::GetItem | Self::GetAs | Self::Get)
+        matches!(self, Self::GetItem | Self::Prefix | Self::Get)
     }
 }
 

@@ -13,13 +13,12 @@ mod condition;
 pub(crate) mod read_log;
 mod run;
 mod seen;
-mod setting;
+pub(crate) mod setting;
 mod view;
 mod watch;
 
 pub(crate) use condition::{Guard, updated_names};
 pub(crate) use run::{Copies, ItemCopy, KeyNames, Run, SameItemReads, Sources};
 pub(crate) use seen::{Seen, Sighting};
-pub(crate) use setting::Guards;
 pub(crate) use view::View;
 pub(crate) use watch::note_request;

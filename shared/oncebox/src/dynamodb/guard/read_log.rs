@@ -19,8 +19,7 @@ tokio::task_local! {
 
 struct LoggedRead {
     table: String,
-    attributes: Item,
-    is_key: bool,
+    key: Item,
     view: View,
     source: Source,
 }
@@ -44,25 +43,19 @@ pub(crate) fn join<F: Future>(work: F) -> impl Future<Output = F::Output> {
     LOG.scope(LOG.try_with(Arc::clone).unwrap_or_default(), work)
 }
 
-/// Notes reads of a table. `is_key` says that they are keys, and not whole items.
-pub(crate) fn note(table: &str, reads: impl IntoIterator<Item = Item>, is_key: bool, view: View, source: Source) {
+/// Notes the keys of items that were read from a table.
+pub(crate) fn note(table: &str, keys: impl IntoIterator<Item = Item>, view: View, source: Source) {
     with(|entries| {
-        let reads = reads.into_iter().take(MAX_ENTRIES.saturating_sub(entries.len()));
-        entries.extend(reads.map(|attributes| LoggedRead {
-            table: table.to_owned(),
-            attributes,
-            is_key,
-            view,
-            source,
-        }));
+        let keys = keys.into_iter().take(MAX_ENTRIES.saturating_sub(entries.len()));
+        entries.extend(keys.map(|key| LoggedRead { table: table.to_owned(), key, view, source }));
     });
 }
 
 /// Returns how an item was read last with a view that `counts`, if it was.
 pub(crate) fn find(item: Address<'_>, counts: impl Fn(View) -> bool) -> Option<Source> {
-    let is_same = |LoggedRead { table, attributes, is_key, view, .. }: &&LoggedRead| {
+    let is_same = |LoggedRead { table, key, view, .. }: &&LoggedRead| {
         item.may_be_in(table)
-            && item.is_same(Address { table: item.table, attributes, is_key: *is_key })
+            && item.is_same(Address { table: item.table, attributes: key, is_key: true })
             && counts(*view)
     };
     with(|entries| entries.iter().rev().find(is_same).map(|entry| entry.source)).flatten()

@@ -1,23 +1,24 @@
-//! The setting `GUARDS`, which gives a program of version 0.1.1 its behaviour back. With `off`, updates can be lost.
+//! Refuses the setting `GUARDS=off`, with which earlier versions guarded no write.
+//!
+//! It must not be ignored. A handler that needs it can change an item with its own client, and would then fail its guard and
+//! repeat that change in every run.
 
 use crate::config::Reader;
 
-/// Whether a write depends on what its handler has read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Guards {
-    On,
-    /// `Reads` remembers nothing, and no event of a message starts before the previous one has ended.
-    Off,
+const NAME: &str = "GUARDS";
+
+/// The cause and the remedy, worded to follow the setting's name.
+pub(crate) const REFUSAL: &str = "is off, but guards cannot be switched off any more; let each handler return its writes \
+    instead of sending them with a client of its own, and then remove the setting";
+
+/// Reports the setting if it is off.
+pub(crate) fn check(reader: &mut Reader) {
+    if !reader.switch(NAME, true) {
+        reader.report(NAME, REFUSAL);
+    }
 }
 
-impl Guards {
-    /// Reads the setting, and returns `None` if it is missing or invalid.
-    pub(crate) fn read(reader: &mut Reader) -> Option<Self> {
-        reader.optional("GUARDS").map(|is_on| if is_on { Self::On } else { Self::Off })
-    }
-
-    /// Reads the environment of the process, because a program with its own `main` need not read any setting.
-    pub(crate) fn of_process() -> Self {
-        Self::read(&mut Reader::from_env()).unwrap_or(Self::On)
-    }
+/// Reads the environment of the process, because a program with its own `main` need not read any setting.
+pub(crate) fn is_off_in_process() -> bool {
+    !Reader::from_env().switch(NAME, true)
 }

@@ -122,7 +122,8 @@ impl PendingCommit {
         // A map also shows that an item has no further attribute, which no guard can say.
         let has_seen_all = |intent: &Intent| {
             let mut sightings = self.seen.sightings.iter();
-            intent.guard.is_some() && sightings.any(|seen| seen.view == View::All && seen.id == intent.item)
+            intent.guard.is_some()
+                && sightings.any(|seen| seen.view == View::All && Some(&seen.id) == intent.item.as_ref())
         };
         self.intents
             .iter()

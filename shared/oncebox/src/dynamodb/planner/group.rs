@@ -177,7 +177,7 @@ impl Group {
         };
         // The first of two reads counts, so it is added last.
         let sightings = earlier.filter(is_current).into_iter().flat_map(|seen| seen.sightings.iter().rev());
-        let others = sightings.filter_map(|sighting| Some((sighting.id.clone()?, sighting.item.clone())));
+        let others = sightings.map(|sighting| (sighting.id.clone(), sighting.item.clone()));
         others.chain(self.folds().filter_map(|(item, fold)| Some((item.clone(), fold.after()?.clone())))).collect()
     }
 

@@ -178,7 +178,7 @@ impl Member {
         }
         (self.state, self.basis) = (State::Running, Basis::CopiesOf(group));
         let (seen, began) = self.committed_reads.as_ref()?;
-        let mut items = seen.sightings.iter().filter_map(|sighting| sighting.id.as_ref());
+        let mut items = seen.sightings.iter().map(|sighting| &sighting.id);
         items.all(|item| lanes.get(Lane::of(item)).changed <= *began).then_some(seen)
     }
 }

@@ -166,7 +166,7 @@ impl Planner {
         let own = self.members.get(&leader).and_then(|member| member.commit.as_deref()).filter(|own| own.can_fold());
         let runs_too = |(id, member): (&Id, &Member)| {
             let (own, other) = own.zip(member.commit.as_deref())?;
-            let has_no_copy = |id: &Option<_>| id.as_ref().is_none_or(|id| !own.lanes.contains(&Lane::of(id)));
+            let has_no_copy = |id| !own.lanes.contains(&Lane::of(id));
             let is_ready =
                 member.state == State::Waiting && member.can_run_early() && self.predecessors(*id).next().is_none();
             let reads_more = other.seen.sightings.iter().any(|sighting| has_no_copy(&sighting.id));

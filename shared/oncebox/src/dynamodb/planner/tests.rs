@@ -58,7 +58,7 @@ impl Counters {
         let sighting = Sighting {
             table: "counters".into(),
             key,
-            id: Some(item_id),
+            id: item_id,
             item: Some(item),
             view: View::All,
             is_filter: false,

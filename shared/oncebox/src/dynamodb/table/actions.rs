@@ -102,7 +102,7 @@ fn sdk_intent(action: &TransactWriteItem, seen: &Seen) -> Option<Intent> {
         _ => Vec::new(),
     };
     let guard = seen.guard(address, written);
-    let item = address.id().or_else(|| seen.of(address).find_map(|sighting| sighting.id.clone()));
+    let item = address.id().or_else(|| seen.of(address).next().map(|sighting| sighting.id.clone()));
     let read = seen.of(address).next().map(|sighting| sighting.item.as_deref());
     let condition = action.put.as_ref().and_then(|put| put.condition_expression()).map(tokens).unwrap_or_default();
     if let Some(put) = &action.put {
@@ -180,7 +180,7 @@ impl Parts {
         }
     }
 
-    /// Returns whether the write has `if_some` or `if_has` for an attribute.
+    /// Returns whether the write has `if_some` for an attribute, or `if_exists` for its key.
     fn requires(&self, name: &str) -> bool {
         self.conditions.iter().any(|(required, condition)| {
             required == name

@@ -14,7 +14,7 @@ use crate::dynamodb::item_id::Address;
 pub(super) fn of_reads<'a>(seen: &Seen, written: impl Iterator<Item = Address<'a>> + Clone) -> Vec<Write> {
     let mut known = HashSet::new();
     let check = |read: &'_ Sighting| {
-        let (table, item) = (read.checked_table.as_ref()?, read.address()?);
+        let (table, item) = (read.checked_table.as_ref()?, read.address());
         // DynamoDB refuses a second action also if one names the table by its ARN. That write is reported as unguarded.
         let is_written = written.clone().any(|write| write.may_be_same(item));
         (!is_written && known.insert(read.id.clone()))

@@ -141,20 +141,6 @@ impl Write {
         self.if_eq(name, AttributeValue::Null(true))
     }
 
-    /// Requires that the item has an attribute, which can be `NULL`.
-    #[deprecated(since = "0.1.2", note = "use if_some; this condition is also true for a field that is None")]
-    #[doc(hidden)]
-    pub fn if_has(self, name: &str) -> Self {
-        self.require(name, Ok([Condition::Present]))
-    }
-
-    /// Requires that an attribute is missing, as it is if the item does not exist.
-    #[deprecated(since = "0.1.2", note = "use if_none; this condition is false for a field that is None")]
-    #[doc(hidden)]
-    pub fn if_lacks(self, name: &str) -> Self {
-        self.require(name, Ok([Condition::Missing]))
-    }
-
     /// Requires that an attribute equals `value`. A missing attribute equals `None`.
     pub fn if_eq<M>(self, name: &str, value: impl IntoAttribute<M>) -> Self {
         self.compare(name, "=", value)
