@@ -28,7 +28,7 @@ fn copies_at_once_are_one_write_with_one_answer() {
         requests.iter().flat_map(|request| systems.iter().map(move |each| (request, each)))
     {
         system.run(|run| {
-            let responses = run.requests_at_once(shop, vec![request.clone(); *copies]);
+            let responses = run.race(shop, vec![request.clone(); *copies]);
             assert!(responses.iter().all(|each| each.is_success() && each.body() == responses[0].body()));
             assert!(responses.iter().filter(|each| each.header("idempotent-replayed").is_none()).count() <= 1);
             assert_eq!(["orders", "inbox"].map(|table| run.kit().memory().stream(table).len()), [1, 1]);
@@ -44,7 +44,7 @@ fn fifty_requests_that_read_and_put_one_item_lose_nothing() {
         }
         let request = |number| HttpRequest::post("/orders/o-1", ()).key(format!("k-{number}"));
         let mut counts: Vec<u32> = Vec::new();
-        for (number, mut response) in run.requests_at_once(shop, (0..50).map(request)).into_iter().enumerate() {
+        for (number, mut response) in run.race(shop, (0..50).map(request)).into_iter().enumerate() {
             if !response.is_success() {
                 assert_eq!((response.status(), response.header("retry-after")), (503, Some("1")));
                 response = run.request(shop, request(number));

@@ -1,5 +1,4 @@
 //! Somebody whom the application's login refuses does not get a stored response.
-#![allow(deprecated, reason = "env.api has logins too")]
 
 use axum::Router;
 use axum::extract::{FromRequestParts, Request};
@@ -9,7 +8,6 @@ use axum::http::request::Parts;
 use axum::middleware::{Next, from_extractor, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use oncebox::ApiRequest;
 use oncebox::prelude::*;
 use oncebox_testing::HttpRequest;
 use serde_json::{Value, json};
@@ -200,18 +198,4 @@ fn a_failed_login_that_is_counted_is_counted_once() {
         .when_requested(order("k").json("another password"))
         .then_status(422)
         .then_has("orders", "failures", json!({ "count": 1 }));
-}
-
-#[test]
-fn status_401_stays_in_the_deprecated_endpoint() {
-    for (status, expected) in [(401, 401), (403, 201)] {
-        let place = move |request: ApiRequest<Value>, orders: Table| async move {
-            if request.reads().get_item::<Value>(&orders, "logged-out").await?.is_some() {
-                return Err(ApiError::new(status, "log in"));
-            }
-            Ok((Transaction::new().apply(orders.put(json!({ "id": "logged-out" }))), SECRET))
-        };
-        let api = given().producer_function(|env| env.api("shop", env.table("ORDERS_TABLE", ["id"]), place));
-        api.when_requested(order("k")).then_status(201).when_requested(order("k")).then_status(expected);
-    }
 }

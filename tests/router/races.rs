@@ -290,12 +290,3 @@ fn a_failure_names_the_order_and_its_seed_repeats_it() {
     }
     assert_eq!(failure(&code.system(Subscription::all()).seeds([111]), test), report);
 }
-
-#[test]
-fn requests_at_once_keeps_its_lockstep() {
-    let code = Code { is_checked: [true; 2], ..Code::default() };
-    code.system(Subscription::all()).run(|run| {
-        let responses = run.requests_at_once(|env| code.api(env), ["/off/ann", "/off/bob"].map(to));
-        assert_eq!(json!([responses[0].status(), responses[1].status()]), json!([200, 409]));
-    });
-}

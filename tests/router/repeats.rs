@@ -289,7 +289,7 @@ fn an_application_chooses_its_errors_and_how_long_a_key_is_remembered() {
     assert_eq!(row["expires_at"].as_i64().unwrap() - row["processed_at"].as_i64().unwrap() / 1000, 60);
 }
 
-/// Rows stay for 30 days, and `Env::api` of earlier releases must find them after a rollback.
+/// Rows stay for 30 days, and earlier releases must find them after a rollback.
 #[test]
 fn the_stored_row_stays_the_same_in_every_release() {
     let api = given().producer_function(shop).when_requested(order("k").user("ann"));
@@ -338,4 +338,25 @@ fn a_request_with_its_own_identity_gets_the_first_response_after_a_refusal() {
     };
     let (api, first) = last(with_routes(Router::new().fallback(route)).when_requested(order("k")));
     api.when_requested(order("k").body("text/plain", "late")).then_returned(|again| assert_replay(again, &first));
+}
+
+#[test]
+fn a_refused_request_writes_nothing_and_its_values_are_not_logged() {
+    let (logs, _guard) = oncebox_tests::Capture::start("info");
+    for body in [r#"{"quantity": "SECRET"}"#.to_owned(), "[".repeat(10_000)] {
+        let api = with_routes(routes()).when_requested(order("k").body("application/json", body));
+        then_problem(api, 400, "invalid-body").then_nothing_written();
+    }
+    let mut unnamed = json!(order("k"));
+    unnamed["requestContext"]["authorizer"] = json!({ "lambda": { "user": "SECRET" } });
+    assert_eq!(crate::shop::invoke(with_routes(routes()), [unnamed])[0]["statusCode"], 500);
+    let logs = logs.text();
+    assert!(logs.contains("principalId") && !logs.contains("SECRET"), "{logs}");
+}
+
+#[test]
+fn a_throttled_request_is_told_to_repeat_with_its_key() {
+    let api = with_routes(routes()).with_constant_fault(Fault::Throttled).when_requested(order("k"));
+    let api = then_problem(api, 503, "unavailable").then_nothing_written();
+    assert!(api.body()["detail"].as_str().unwrap().contains("same Idempotency-Key"), "{}", api.body());
 }

@@ -11,7 +11,7 @@ use oncebox::config::Reader;
 use oncebox::operations::{EnvParts, Wired};
 use oncebox::prelude::*;
 use oncebox_testing::{HttpRequest, MemoryStore, ScriptedTransport, aws_config, database};
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// Routes that commit or refuse in each place. `State` says whether they refuse.
 fn routes() -> Router<bool> {
@@ -33,13 +33,12 @@ fn routes() -> Router<bool> {
         .route("/early", post(early))
 }
 
-#[allow(deprecated, reason = "released programs use Env::api")]
 #[tokio::test(start_paused = true)]
 async fn the_repeat_of_a_lost_request_is_refused_in_every_route_and_layout() {
     let layouts = [("inbox", None, "plain"), ("app", Some("sk"), "prefixed"), ("app", Some("sk"), "spread")];
     for ((inbox, sort_key, layout), path) in layouts
         .into_iter()
-        .flat_map(|layout| ["/again", "/closure", "/early", "/own-errors", "/api"].map(|path| (layout, path)))
+        .flat_map(|layout| ["/again", "/closure", "/early", "/own-errors"].map(|path| (layout, path)))
     {
         let database = database(MemoryStore::new().table("app", ["pk", "sk"]));
         let send = async |span: &str, refuses: bool, key: &str| {
@@ -54,11 +53,7 @@ async fn the_repeat_of_a_lost_request_is_refused_in_every_route_and_layout() {
                 _ => None,
             });
             let parts = EnvParts::new(reader, database.clone(), aws_config(ScriptedTransport::default()));
-            let place = async |_: ApiRequest<Value>, (): ()| Ok((Transaction::new(), "placed"));
-            let wired = match path {
-                "/api" => parts.wire(|env| env.api("shop", (), place)).await,
-                _ => parts.wire(|env| env.router("shop", routes().with_state(refuses))).await,
-            };
+            let wired = parts.wire(|env| env.router("shop", routes().with_state(refuses))).await;
             let Wired::Producer(invoke) = wired.unwrap() else { panic!() };
             let response = invoke(&json!(HttpRequest::post(path, json!({})).key(key)).to_string()).await.unwrap();
             tokio::time::sleep(Duration::from_mins(1)).await;

@@ -2,17 +2,14 @@
 //!
 //! The test draws what a request means, and then one of the many ways to write it. Two requests are the same if their meanings
 //! are equal.
-#![allow(deprecated, reason = "env.api compares requests too")]
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Router;
 use axum::response::Response;
 use fastrand::Rng;
-use oncebox::ApiRequest;
 use oncebox::prelude::*;
 use oncebox_testing::HttpRequest;
-use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::shop::{Api, given, invoke, with_routes};
@@ -238,24 +235,17 @@ fn router() -> Api<()> {
     with_routes(Router::new().fallback(new_id))
 }
 
-fn endpoint() -> Api<()> {
-    let new_id = async |request: ApiRequest<IgnoredAny>, ()| Ok((Transaction::new(), request.new_id()));
-    given().producer_function(|env| env.api("shop", (), new_id))
-}
-
-fn check_repeats(api: fn() -> Api<()>, seeds: u64, accepts: fn(&Body) -> bool) {
+#[test]
+fn a_router_answers_a_repeat_exactly_if_it_is_the_same_request() {
     let mut seen = BTreeSet::new();
-    for seed in 0..seeds {
+    for seed in 0..2_000 {
         let rng = &mut Rng::with_seed(seed);
         let first = Meaning::draw(rng);
         let second = if rng.u8(..3) == 0 { first.clone() } else { first.neighbour(rng) };
-        if !accepts(&first.body) || !accepts(&second.body) {
-            continue;
-        }
         let one = pick(rng, &GATEWAYS);
         let other = if rng.bool() { one } else { pick(rng, &GATEWAYS) };
         let events = [first.event(rng, one), second.event(rng, other)];
-        let [stored, repeated] = invoke(api(), events.clone());
+        let [stored, repeated] = invoke(router(), events.clone());
         let is_same = first.behind(one) == second.behind(other);
         let case = format!("seed {seed}:\n{}\n{}\n{stored}\n{repeated}", events[0], events[1]);
         assert!(stored["statusCode"].as_u64() < Some(300), "{case}");
@@ -264,16 +254,6 @@ fn check_repeats(api: fn() -> Api<()>, seeds: u64, accepts: fn(&Body) -> bool) {
         seen.insert((one, other, is_same));
     }
     assert_eq!(seen.len(), GATEWAYS.len() * GATEWAYS.len() * 2, "each pair of gateways has both answers");
-}
-
-#[test]
-fn a_router_answers_a_repeat_exactly_if_it_is_the_same_request() {
-    check_repeats(router, 2_000, |_| true);
-}
-
-#[test]
-fn the_deprecated_endpoint_answers_a_repeat_exactly_if_it_is_the_same_request() {
-    check_repeats(endpoint, 1_000, |body| matches!(body, Body::Object(_)));
 }
 
 #[test]

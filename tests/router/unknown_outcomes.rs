@@ -76,15 +76,12 @@ fn committing(options: fn(Commit) -> Commit) -> Api<()> {
 }
 
 #[test]
-#[allow(deprecated, reason = "released programs use env.api")]
 fn a_request_whose_key_is_committed_is_told_to_repeat_and_writes_once() {
     let apis = || {
-        let handler = async |_: oncebox::ApiRequest<Value>, ()| Ok((add_one(), ()));
         [
             committing(|commit| commit),
             committing(|commit| commit.on_error(ApiError::from)),
             committing(|commit| commit.on_error(|error| ([("x-shop", "1")], ApiError::from(error)))),
-            given().producer_function(|env| env.api("shop", (), handler)),
         ]
     };
     for (position, api) in apis().into_iter().enumerate() {

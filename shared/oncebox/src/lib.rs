@@ -252,9 +252,8 @@ mod sync;
 pub mod telemetry;
 pub mod time;
 
-#[cfg(all(feature = "aws", any(feature = "consumer", feature = "relay")))]
-#[allow(deprecated)]
-pub use entry::{ApiError, ApiRequest, Env, Function, run};
 #[cfg(feature = "router")]
-pub use entry::{Caller, Commit, JsonBody};
+pub use entry::{ApiError, Caller, Commit, JsonBody};
+#[cfg(all(feature = "aws", any(feature = "consumer", feature = "relay")))]
+pub use entry::{Env, Function, run};
 pub use error::Error;

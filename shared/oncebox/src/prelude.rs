@@ -10,8 +10,7 @@ pub use crate::event::{Emit, Event, Message};
 #[cfg(feature = "http")]
 pub use crate::http::{HttpCall, OnUnknown, Request, Response};
 pub use crate::outbox::{CommitError, Outbox, Transaction};
-#[cfg(all(feature = "aws", any(feature = "consumer", feature = "relay")))]
-#[allow(deprecated)]
-pub use crate::{ApiError, ApiRequest, Env, Function};
 #[cfg(feature = "router")]
-pub use crate::{Caller, Commit, JsonBody};
+pub use crate::{ApiError, Caller, Commit, JsonBody};
+#[cfg(all(feature = "aws", any(feature = "consumer", feature = "relay")))]
+pub use crate::{Env, Function};

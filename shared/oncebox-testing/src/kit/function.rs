@@ -8,7 +8,7 @@ use oncebox::http::Response;
 use oncebox::operations::{EnvParts, Invoke, Wired};
 use oncebox::{Env, Error, Function};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::given::{Given, Kit};
 use super::http::{HttpRequest, received, to_json};
@@ -59,15 +59,6 @@ impl<R> Scenario<Producer<Invoke, R>> {
     pub fn when_requested(self, request: HttpRequest) -> Scenario<Producer<Invoke, Response>> {
         let event = to_json(request);
         self.when_called(async |invoke| received(invoke(&event).await))
-    }
-
-    /// Sends a `POST` request with this `Idempotency-Key` and JSON body to the path `/`. The result is the status and the
-    /// body of the response. [`when_requested`](Self::when_requested) sends any request.
-    #[track_caller]
-    #[doc(hidden)]
-    pub fn when_posted(self, key: &str, body: impl Serialize) -> Scenario<Producer<Invoke, (u16, Value)>> {
-        let event = to_json(post_request(key, body));
-        self.when_called(async |invoke| http_response(invoke(&event).await))
     }
 }
 
@@ -134,24 +125,6 @@ impl Kit {
         parts.on_failed_request = Some(Arc::new(move |cause| last_cause.set(cause)));
         parts
     }
-}
-
-/// Returns the Lambda event of a request through an HTTP API without an authorizer.
-#[track_caller]
-pub(crate) fn post_request(key: &str, body: impl Serialize) -> Value {
-    json!({
-        "version": "2.0",
-        "rawPath": "/",
-        "headers": { "content-type": "application/json", "idempotency-key": key },
-        "requestContext": { "http": { "method": "POST", "path": "/" } },
-        "body": to_json(body),
-    })
-}
-
-/// Returns the status and the body that the client of an HTTP API receives. A body that is not JSON becomes a string.
-pub(crate) fn http_response(result: Result<Value, Error>) -> (u16, Value) {
-    let response = received(result);
-    (response.status(), body_of(&response))
 }
 
 fn body_of(response: &Response) -> Value {

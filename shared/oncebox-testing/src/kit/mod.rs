@@ -14,7 +14,6 @@ mod scenario;
 mod tests;
 mod timers;
 
-pub(crate) use function::{http_response, post_request};
 pub use given::{Given, Kit};
 pub use http::HttpRequest;
 pub(crate) use http::{received, to_json};

@@ -6,7 +6,6 @@ use std::fmt::{self, Write};
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures::future;
 use jiff::Timestamp;
 use oncebox::event::Event;
 use oncebox::http::Response;
@@ -22,7 +21,7 @@ use super::producers::Client;
 use super::queues::later;
 use super::setup::Setup;
 use crate::invocation::{Crash, History};
-use crate::kit::{HttpRequest, Kit, SqsMessage, http_response, post_request, to_json};
+use crate::kit::{HttpRequest, Kit, SqsMessage, to_json};
 use crate::transport::ScriptedTransport;
 
 /// One run of a [`System`](super::System) test.
@@ -42,7 +41,7 @@ impl Run {
     /// [`oncebox::run`]. If the function crashes, the request is sent again, as its client would do.
     #[track_caller]
     pub fn request<F: Function<M>, M>(&mut self, wire: impl Fn(&'static Env) -> F, request: HttpRequest) -> Response {
-        self.requests_at_once(wire, [request]).remove(0)
+        self.produce(async |client| client.request(&wire, request).await)
     }
 
     /// Sends [requests](Self::request) at the same time, while the consumers receive the waiting messages and the events of
@@ -79,36 +78,6 @@ impl Run {
         let racers = requests.into_iter().zip(1..).map(start).collect();
         self.platform.race(racers);
         responses.take().into_values().collect()
-    }
-
-    /// Sends [requests](Self::request) at the same time, each to an instance of its own. The instances take turns at each
-    /// request to DynamoDB, in the same way for every seed. That misses most races, so prefer [`race`](Self::race).
-    #[track_caller]
-    pub fn requests_at_once<F: Function<M>, M>(
-        &mut self,
-        wire: impl Fn(&'static Env) -> F,
-        requests: impl IntoIterator<Item = HttpRequest>,
-    ) -> Vec<Response> {
-        self.produce(async |client| {
-            future::join_all(requests.into_iter().map(|request| client.request(&wire, request))).await
-        })
-    }
-
-    /// Sends a `POST` [request](Self::request) with this `Idempotency-Key` and JSON body to the path `/`, and returns the
-    /// status and the body of the response.
-    #[track_caller]
-    #[doc(hidden)]
-    pub fn post<F: Function<M>, M>(
-        &mut self,
-        wire: impl Fn(&'static Env) -> F,
-        key: &str,
-        body: impl Serialize,
-    ) -> (u16, Value) {
-        let response = self.kit.runtime.block_on(self.client().invoke(wire, &to_json(post_request(key, body))));
-        let (status, body) = http_response(response);
-        self.history.add(format_args!("    producer: status {status}: {body}"));
-        self.platform.topic.relay();
-        (status, body)
     }
 
     /// Invokes a producer with a Lambda event, and returns its response. If it crashes, it is invoked again.

@@ -48,9 +48,15 @@ fn orders(env: &Env) -> Table {
     env.table("ORDERS_TABLE", ["id"])
 }
 
-#[allow(deprecated)]
+/// Places an order once, however often it is invoked.
 fn api(env: &Env) -> impl Function {
-    env.api("api", (), async |request: ApiRequest<Placed>, ()| Ok((Transaction::new().emit(request.body), "placed")))
+    env.producer((), async |order: Placed, outbox: Outbox, ()| {
+        let once = IdempotentRequest::new("api", "ada", &"k-1".parse().unwrap(), order.id.as_str());
+        match outbox.commit(Transaction::new().emit(order).idempotent(once)).await {
+            Ok(_) | Err(CommitError::AlreadyCommitted { .. }) => Ok("placed"),
+            Err(error) => Err(error),
+        }
+    })
 }
 
 fn counter(env: &Env) -> impl Function {
@@ -86,7 +92,7 @@ pub(super) fn assert_has(report: &str, parts: &[&str]) {
 fn a_correct_system_passes_in_every_order_and_with_every_crash() {
     let system = given().system().function(counter, ["Placed"]).function(chain, ["Step"]);
     system.crash_at_every_request().run(|run| {
-        assert_eq!(run.post(api, "k-1", placed("o-1")), (201, json!("placed")));
+        assert_eq!(run.invoke(api, placed("o-1")).unwrap(), "placed");
         run.publish(&step(6));
         run.settle();
         assert_eq!(run.items("orders"), [json!({ "id": "all", "count": 1 })]);
@@ -108,7 +114,7 @@ fn a_handler_that_sends_a_mail_itself_is_found_with_every_seed() {
         seed.into_iter().fold(system, |system, seed| system.seeds([seed]))
     };
     let test = |run: &mut Run| {
-        run.post(api, "k-1", placed("o-1"));
+        run.invoke(api, placed("o-1")).unwrap();
         run.settle();
         assert_eq!(run.provider("MAIL").requests().len(), 1, "one mail");
     };
@@ -329,8 +335,8 @@ fn mistakes_in_the_description_of_a_system_are_named() {
     let no_table = Given::new().system().function(counter, ["Placed"]);
     assert_has(&failure(&no_table, |_| ()), &["consumer 1", "ORDERS_TABLE is not set"]);
     assert_has(&failure(&given().system().function(api, ["Placed"]), |_| ()), &["Run::request"]);
-    let post = |run: &mut Run| drop(run.post(counter, "k-1", ()));
-    assert_has(&failure(&given().system(), post), &["neither env.producer(…) nor env.router(…)"]);
+    let invoke = |run: &mut Run| drop(run.invoke(counter, ()));
+    assert_has(&failure(&given().system(), invoke), &["neither env.producer(…) nor env.router(…)"]);
 }
 
 #[test]
@@ -343,10 +349,10 @@ fn single_functions_get_the_same_env() {
         .then_has("created-by-the-function", "all", json!({ "count": 1.0 }));
     given()
         .producer_function(api)
-        .when_posted("k-1", placed("o-1"))
+        .when_invoked(placed("o-1"))
         .then_emitted(|event: &Placed, _| assert_eq!(event.id, "o-1"))
-        .when_posted("k-1", placed("o-2"))
-        .then_returned(|(status, _)| assert_eq!(*status, 422))
+        .when_invoked(placed("o-2"))
+        .then_returned(|result| assert!(result.as_ref().unwrap_err().to_string().contains("another request")))
         .when_invoked(json!({}))
         .then_returned(|result| assert!(result.is_err()));
 }
@@ -377,7 +383,7 @@ fn a_producer_with_its_own_wiring_has_routes_and_an_inbox() {
 fn events_that_are_published_directly_arrive_too() {
     let system = given().setting("PUBLISH_DIRECTLY", "on").system().function(counter, ["Placed"]);
     system.crash_at_every_request().run(|run| {
-        run.post(api, "k-1", placed("o-1"));
+        run.invoke(api, placed("o-1")).unwrap();
         run.settle();
         assert_eq!(run.item("orders", "all")["count"], 1);
     });

@@ -3,33 +3,24 @@
 //! This is a layer above the other modules, and none of them knows it. `Env` never fails while it reads settings. It
 //! notes each mistake and returns a placeholder, so that one error can list them all before anything is served.
 
-mod api;
-mod caller;
 mod env;
 mod function;
-mod problem;
 mod producer;
-mod request;
 #[cfg(feature = "router")]
 mod router;
-mod sameness;
-mod target;
 mod wiring;
 
 use std::panic;
 use std::process::exit;
 use std::time::Duration;
 
-#[allow(deprecated)]
-pub use api::ApiRequest;
 pub use env::{Env, EnvParts};
 #[cfg(feature = "operations")]
 pub use function::Wired;
 use function::sealed::Ready;
 pub use function::{Function, Invoke};
-pub use problem::ApiError;
 #[cfg(feature = "router")]
-pub use router::{Caller, Commit, JsonBody};
+pub use router::{ApiError, Caller, Commit, JsonBody};
 
 use crate::config::Reader;
 use crate::telemetry::redacted_message;

@@ -18,7 +18,7 @@ use crate::{Error, lambda};
 
 #[derive(derive_more::Debug)]
 #[debug("Producer")]
-pub(super) struct Producer {
+struct Producer {
     database: Database,
     invoke: Invoke,
 }
@@ -26,7 +26,7 @@ pub(super) struct Producer {
 function!(Producer, |this| this.run(), super::Wired::Producer(this.invoke));
 
 impl Producer {
-    pub(super) fn new(database: Database, invoke: Invoke) -> Self {
+    fn new(database: Database, invoke: Invoke) -> Self {
         let function = database.clone();
         let invoke: Invoke = Arc::new(move |event| {
             let (database, response) = (function.clone(), invoke(event));

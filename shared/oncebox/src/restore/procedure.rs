@@ -69,19 +69,6 @@ impl Restore {
         Ok(())
     }
 
-    /// Like one [`find`](Self::find) after the other, but asks all these consumers at the same time.
-    ///
-    /// # Errors
-    /// Returns the error of a consumer that has not answered.
-    pub async fn find_at_once<C: Consumers>(
-        &mut self,
-        consumers: &C,
-        messages: Vec<((&str, bool), Vec<Value>)>,
-    ) -> Result<(), C::Error> {
-        self.add(Found::ask(consumers, messages).await?);
-        Ok(())
-    }
-
     /// Adds the events. Call it in the order of the messages, which decides between events with the same time.
     pub fn add(&mut self, found: Found) {
         for event in found.0 {

@@ -1,4 +1,4 @@
-//! An API that adds a line to the cart, as a router and as the `env.api` to which it can be rolled back.
+//! A router that adds a line to the cart.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -21,27 +21,14 @@ const NAME: &str = "cart-api";
 pub(super) struct Api {
     /// Whether the handler refuses a line that the cart has. Otherwise it would add the line again.
     refuses: bool,
-    /// Whether every process after the first runs `env.api`.
-    is_rolled_back: bool,
 }
 
 impl Api {
-    pub(super) const ALL: [Self; 4] = [
-        Self { refuses: false, is_rolled_back: false },
-        Self { refuses: true, is_rolled_back: false },
-        Self { refuses: false, is_rolled_back: true },
-        Self { refuses: true, is_rolled_back: true },
-    ];
+    pub(super) const ALL: [Self; 2] = [Self { refuses: false }, Self { refuses: true }];
 
     /// Sends a request for each event, one after the other. The event's name is its key and its body.
-    pub(super) async fn request(
-        self,
-        process: usize,
-        events: &[usize],
-        database: Database,
-        has_guards: bool,
-    ) -> Vec<Answer> {
-        let invoke = self.start(process, database, has_guards).await;
+    pub(super) async fn request(self, events: &[usize], database: Database, has_guards: bool) -> Vec<Answer> {
+        let invoke = self.start(database, has_guards).await;
         let mut answers = Vec::new();
         for &event in events {
             let request = HttpRequest::post("/lines", EVENTS[event]).key(EVENTS[event]);
@@ -54,8 +41,7 @@ impl Api {
         answers
     }
 
-    #[allow(deprecated, reason = "a rollback returns to env.api")]
-    async fn start(self, process: usize, database: Database, has_guards: bool) -> Invoke {
+    async fn start(self, database: Database, has_guards: bool) -> Invoke {
         let settings = Reader::new(|name| match name {
             "INBOX_TABLE" => Some(INBOX.to_owned()),
             "OUTBOX_TABLE" => Some("outbox".to_owned()),
@@ -65,15 +51,8 @@ impl Api {
         // Only the `Reads` of a run remembers what it returns.
         let own_reads = (!has_guards).then(|| Reads::new(database.clone()));
         let parts = EnvParts::new(settings, database, aws_config(ScriptedTransport::default()));
-        let wired = if self.is_rolled_back && process > 0 {
-            let handler = move |request: oncebox::ApiRequest<String>, own_reads: Option<Reads>| {
-                self.add(own_reads.unwrap_or_else(|| request.reads()), request.body)
-            };
-            parts.wire(|env| env.api(NAME, own_reads, handler)).await
-        } else {
-            let route = move |commit, Json(line)| self.route(commit, own_reads, line);
-            parts.wire(|env| env.router(NAME, axum::Router::new().route("/lines", post(route)))).await
-        };
+        let route = move |commit, Json(line)| self.route(commit, own_reads, line);
+        let wired = parts.wire(|env| env.router(NAME, axum::Router::new().route("/lines", post(route)))).await;
         let Wired::Producer(invoke) = wired.unwrap() else { unreachable!("an API is a producer") };
         invoke
     }
@@ -101,7 +80,6 @@ impl Api {
 impl Display for Api {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let handler = if self.refuses { "refuses a repeat" } else { "reads and puts" };
-        let rollback = if self.is_rolled_back { ", with a rollback to env.api" } else { "" };
-        write!(f, "a router that {handler}{rollback}")
+        write!(f, "a router that {handler}")
     }
 }

@@ -122,7 +122,7 @@ impl Scenario {
     /// Gives events to a new process. The processes 0 and 1 overlap, and a later one gets all events again.
     pub(super) async fn start(self, process: usize, events: Vec<usize>, database: Database) -> Vec<Answer> {
         if let Handler::Api(api) = self.handler {
-            return api.request(process, &events, database, self.has_guards).await;
+            return api.request(&events, database, self.has_guards).await;
         }
         let receives = if process < self.batches.len() { 1 } else { 2 };
         let acknowledged = self.deliver(&events, receives, database).await;

@@ -9,12 +9,12 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use jiff::Timestamp;
 
+use super::caller::Peer;
 use super::layer::{Exchange, RequestProgress, Writer};
+use super::problem::{ApiError, COMMIT_HAS_KEY};
 use super::size::{LATER_HEADERS, MAX_PAYLOAD, payload_bytes};
 use super::stored;
 use crate::effect::Reads;
-use crate::entry::caller::Peer;
-use crate::entry::problem::{ApiError, COMMIT_HAS_KEY};
 use crate::inbox::{IdempotentRequest, MAX_ROUTER_RESPONSE, RepeatedRequest, StoredResponse};
 use crate::outbox::{CommitError, NotDecided, Transaction};
 use crate::sync::lock;

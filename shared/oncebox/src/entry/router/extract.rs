@@ -9,11 +9,11 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
 use serde::de::DeserializeOwned;
 
+use super::caller::Peer;
 use super::layer::Exchange;
+use super::problem::{ApiError, Kind};
+use super::request::parse_body;
 use crate::effect::Reads;
-use crate::entry::caller::Peer;
-use crate::entry::problem::{ApiError, Kind};
-use crate::entry::request::parse_body;
 use crate::sync::lock;
 
 /// Who has sent a request, as the route's authorizer or [your own code](Self::set) has verified it.

@@ -17,16 +17,16 @@ use lambda_runtime::{Context, Diagnostic, LambdaEvent, service_fn};
 use percent_encoding::utf8_percent_encode;
 use serde_json::{Map, Value, json};
 
+use super::caller::Peer;
 use super::layer::Api;
 use super::origin::RequestOrigin;
+use super::problem::{ApiError, FailureCause, Kind};
+use super::request::method;
 use super::size::{MAX_PAYLOAD, payload_bytes};
-use crate::entry::caller::Peer;
+use super::target::{QUERY, RequestTarget, encoded_path};
 use crate::entry::env::OnFailedRequest;
 use crate::entry::function::function;
-use crate::entry::problem::{ApiError, FailureCause, Kind};
 use crate::entry::producer::failed;
-use crate::entry::request::method;
-use crate::entry::target::{QUERY, RequestTarget, encoded_path};
 use crate::entry::{Env, Function};
 use crate::{Error, lambda};
 

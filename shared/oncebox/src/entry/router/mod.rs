@@ -7,13 +7,19 @@
 //!
 //! A router that only reads has the same layer without an outbox, and its extractor `Commit` fails.
 
+mod caller;
 mod commit;
 mod extract;
 mod gateway;
 mod layer;
 mod origin;
+mod problem;
+mod request;
+mod sameness;
 mod size;
 mod stored;
+mod target;
 
 pub use commit::Commit;
 pub use extract::{Caller, JsonBody};
+pub use problem::ApiError;

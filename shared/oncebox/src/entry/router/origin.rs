@@ -5,7 +5,7 @@ use axum::http::uri::{Authority, Parts, Scheme};
 use axum::http::{HeaderName, HeaderValue};
 use serde_json::{Value, json};
 
-use crate::entry::problem::{ApiError, Kind};
+use super::problem::{ApiError, Kind};
 
 const PROTOCOL: HeaderName = HeaderName::from_static("x-forwarded-proto");
 

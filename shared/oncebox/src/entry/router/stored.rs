@@ -1,6 +1,6 @@
 //! Converts between a response and its stored form.
 //!
-//! The body is stored bare, as `Env::api` stores it, so that each can answer a request that the other has committed.
+//! The body is stored bare, as earlier versions store it, so that each can answer a request that the other has committed.
 
 use axum::body::{Body, Bytes};
 use axum::http::header::CONTENT_TYPE;
@@ -43,7 +43,7 @@ pub(super) fn replay(stored: StoredResponse, method: &Method) -> Result<Response
     Ok(response)
 }
 
-/// Returns a stored response. One without a head gets the status and the type of `Env::api`.
+/// Returns a stored response. One without a head, which earlier versions stored, gets the status and the type that they sent.
 pub(super) fn open(stored: StoredResponse, method: &Method) -> Result<Response, crate::Error> {
     let head = match &stored.head {
         Some(head) => serde_json::from_str(head)?,

@@ -36,7 +36,6 @@ impl RequestTarget {
     }
 
     /// Returns the target of a request that has come without a gateway, as if an HTTP API had sent it.
-    #[cfg(feature = "router")]
     pub(super) fn of_uri(uri: &axum::http::Uri) -> Self {
         let query = parse_query(uri.query().unwrap_or_default());
         let mut lists = std::collections::BTreeMap::<_, Vec<_>>::new();

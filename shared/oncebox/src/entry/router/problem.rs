@@ -27,7 +27,6 @@ pub struct ApiError {
     detail: String,
     cause: Option<String>,
     /// Replaces the problem. The mutex keeps this type `Sync`, which a body is not.
-    #[cfg(feature = "router")]
     response: Option<Box<std::sync::Mutex<axum::response::Response>>>,
 }
 
@@ -73,11 +72,7 @@ impl Kind {
     }
 }
 
-/// The status, headers and body of a problem.
-pub(super) type ProblemParts = (u16, Vec<(&'static str, &'static str)>, String);
-
 /// Why a request has failed, as an extension of its response. The client never sees it.
-#[cfg(feature = "router")]
 #[derive(Clone)]
 pub(super) struct FailureCause(pub(super) String);
 
@@ -108,7 +103,6 @@ impl ApiError {
     }
 
     /// Refuses a request with a response of your own, such as your application's error type.
-    #[cfg(feature = "router")]
     #[must_use]
     pub fn response(response: impl axum::response::IntoResponse) -> Self {
         let response = response.into_response();
@@ -117,14 +111,7 @@ impl ApiError {
     }
 
     pub(super) fn of(status: u16, kind: Kind, detail: impl Into<String>) -> Self {
-        Self {
-            status,
-            kind,
-            detail: detail.into(),
-            cause: None,
-            #[cfg(feature = "router")]
-            response: None,
-        }
+        Self { status, kind, detail: detail.into(), cause: None, response: None }
     }
 
     pub(super) fn status(&self) -> u16 {
@@ -141,34 +128,15 @@ impl ApiError {
         Self { cause: Some(redacted_message(cause)), ..self }
     }
 
-    pub(super) fn cause(&self) -> Option<&str> {
-        self.cause.as_deref()
-    }
-
     /// Adds the remedy for an error of the user's type `E`, which can have a response of its own that `?` does not see.
     fn with_remedy_for<E>(mut self) -> Self {
         let name = std::any::type_name::<E>();
         let is_foreign = !["oncebox::", "&", "alloc::", "core::", "std::"].iter().any(|own| name.starts_with(own));
-        if let Some(cause) = self.cause.as_mut().filter(|_| is_foreign && cfg!(feature = "router")) {
+        if let Some(cause) = self.cause.as_mut().filter(|_| is_foreign) {
             let remedy = "If that type implements IntoResponse, write .map_err(ApiError::response)?";
             *cause = format!("{cause}; `?` has turned {name} into status 500. {remedy}");
         }
         self
-    }
-
-    /// Logs the cause, and returns the response.
-    pub(super) fn into_parts(self) -> ProblemParts {
-        let Self { status, kind, detail, cause, .. } = self;
-        match cause {
-            Some(error) if kind == Kind::InvalidValue => tracing::info!(status, error, "the request was refused"),
-            Some(error) => tracing::error!(status, error, "the request failed"),
-            None => {}
-        }
-        let mut headers = vec![("content-type", "application/problem+json")];
-        if matches!(kind, Kind::InProgress | Kind::Unavailable) {
-            headers.push(("retry-after", "1"));
-        }
-        (status, headers, json!({ "type": kind.uri(), "status": status, "detail": detail }).to_string())
     }
 
     /// Tells the client to repeat the request only if its key prevents a second write.
@@ -238,14 +206,24 @@ impl<E: Into<Error>> From<E> for ApiError {
     }
 }
 
-#[cfg(feature = "router")]
 impl axum::response::IntoResponse for ApiError {
-    fn into_response(mut self) -> axum::response::Response {
-        if let Some(response) = self.response.take() {
+    /// Logs the cause, which the client does not see.
+    fn into_response(self) -> axum::response::Response {
+        let Self { status, kind, detail, cause, response } = self;
+        if let Some(response) = response {
             return response.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
         }
-        let cause = self.cause().map(|cause| axum::Extension(FailureCause(cause.to_owned())));
-        let (status, headers, body) = self.into_parts();
+        match &cause {
+            Some(error) if kind == Kind::InvalidValue => tracing::info!(status, error, "the request was refused"),
+            Some(error) => tracing::error!(status, error, "the request failed"),
+            None => {}
+        }
+        let mut headers = vec![("content-type", "application/problem+json")];
+        if matches!(kind, Kind::InProgress | Kind::Unavailable) {
+            headers.push(("retry-after", "1"));
+        }
+        let body = json!({ "type": kind.uri(), "status": status, "detail": detail }).to_string();
+        let cause = cause.map(|cause| axum::Extension(FailureCause(cause)));
         let status = status.try_into().unwrap_or(axum::http::StatusCode::INTERNAL_SERVER_ERROR);
         (status, axum::response::AppendHeaders(headers), cause, axum::body::Body::from(body)).into_response()
     }

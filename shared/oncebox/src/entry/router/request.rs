@@ -1,4 +1,4 @@
-//! What `Env::api` and the router read from an HTTP request in the same way: its method, its key and its body.
+//! What the router reads from an HTTP request: its method, its key and its body.
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;

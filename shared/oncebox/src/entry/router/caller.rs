@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::event::escape_hash_sign;
 
 /// The identity of every caller of a route without an authorizer.
-pub(super) const ANONYMOUS: &str = "anonymous";
+const ANONYMOUS: &str = "anonymous";
 
 /// What the ARN contains with which all users of CloudFront, or of a Cognito identity pool, reach a function URL.
 const SHARED_ROLES: [&str; 2] = [":assumed-role/OriginAccessControlRole/", "/CognitoIdentityCredentials"];
