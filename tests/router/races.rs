@@ -11,7 +11,6 @@ use axum::routing::post;
 use oncebox::prelude::*;
 use oncebox_testing::{Given, HttpRequest, Run, Subscription, System};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 const DOCTORS: [&str; 2] = ["ann", "bob"];
 const ORDERS: [[&str; 2]; 2] = [["ann", "bob"], ["bob", "ann"]];

@@ -12,7 +12,7 @@ use oncebox::prelude::*;
 use oncebox_testing::HttpRequest;
 use serde_json::{Value, json};
 
-use crate::shop::{Api, given, invoke, with_routes};
+use crate::shop::{Api, invoke, with_routes};
 
 /// Texts that a careless encoding confuses.
 const TEXTS: [&str; 11] = ["1", "9", "1,9", "a b", "a+b", "a%20b", "a/b", "a", "b", "ü", "1&a=9"];

@@ -9,7 +9,7 @@ use axum::routing::{MethodRouter, post};
 use oncebox::outbox::CommitError;
 use oncebox::prelude::*;
 use oncebox_testing::{Fault, HttpRequest, Operation};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::shop::{Api, given, last, then_problem};
 

@@ -56,7 +56,7 @@ fn a_warning_is_logged_without_a_metric() {
 #[test]
 fn no_log_level_hides_a_report_and_the_metric_counts_what_the_log_leaves_out() {
     async fn repeat_key(event: Message<Payment>) -> Result<Effects, HandlerError> {
-        let once = || IdempotentRequest::new("api", "client", &event.account.parse().unwrap(), b"{}");
+        let once = || IdempotentRequest::new("api", "client", &event.account.parse().unwrap(), "{}");
         drop(Transaction::new().idempotent(once()).idempotent(once()));
         Ok(Effects::new())
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aws_sdk_dynamodb::types::Put;
+use aws_sdk_dynamodb::types::{Put, TransactWriteItem};
 use jiff::Timestamp;
 use oncebox::effect::Effects;
 use oncebox::operations::Timers;
@@ -61,9 +61,10 @@ pub(crate) struct Intervention {
 macro_rules! add_to {
     ($name:ident, $writes:ty) => {
         pub(crate) fn $name(writes: $writes, Self { record, timer, fact, due }: Self) -> $writes {
+            let writes = writes.write(TransactWriteItem::builder().put(record).build());
             match due {
-                Some(due) => writes.put(record).schedule(timer, due, OrderExpired(fact)),
-                None => writes.put(record).cancel::<OrderExpired>(fact.account, timer),
+                Some(due) => writes.schedule(timer, due, OrderExpired(fact)),
+                None => writes.cancel::<OrderExpired>(fact.account, timer),
             }
         }
     };
