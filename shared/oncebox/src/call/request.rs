@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use crate::effect::error::HandlerError;
 use crate::event::inspect;
+use crate::secrets::is_secret;
 use crate::telemetry::Mistake;
 
 /// Bytes of a request body, which is stored together with the response in one item of at most 400 KB.
@@ -23,26 +24,6 @@ const RESERVED_HEADERS: [&str; 8] = [
     "content-length",
     "transfer-encoding",
     "connection",
-];
-
-/// Other headers in which providers expect a secret. Released programs send them, so they are reported and not refused.
-const SECRET_HEADERS: [&str; 16] = [
-    "api-key",
-    "api-token",
-    "apikey",
-    "ocp-apim-subscription-key",
-    "private-token",
-    "x-access-token",
-    "x-amz-security-token",
-    "x-api-key",
-    "x-api-secret",
-    "x-api-token",
-    "x-apikey",
-    "x-auth-token",
-    "x-client-secret",
-    "x-goog-api-key",
-    "x-postmark-server-token",
-    "x-shopify-access-token",
 ];
 const CONTENT_TYPE: &str = "content-type";
 /// All but the unreserved characters of RFC 3986. A path can have others, but some servers give `;` or `+` a meaning.
@@ -242,8 +223,7 @@ impl Request {
     }
 
     pub(crate) fn report_secrets(&self) {
-        let is_secret = |name: &&String| SECRET_HEADERS.contains(&name.replace('_', "-").as_str());
-        for name in self.headers.iter().map(|(name, _)| name).filter(is_secret) {
+        for name in self.headers.iter().map(|(name, _)| name).filter(|name| is_secret(name)) {
             Mistake::SecretInHeader
                 .report(format_args!("the header {name} of a request is stored with its pending call"));
         }

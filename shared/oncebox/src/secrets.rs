@@ -1,0 +1,66 @@
+//! The names that say "secret", for headers, the parameters of a query and the fields of JSON.
+//!
+//! The end of a name says what its value is, so `new_password` is a secret and `password_changed_at` is not. Case and
+//! separators do not count, so `DD-API-KEY`, `api_key` and `apiKey` end alike.
+
+/// What a secret's name ends with, whatever comes before.
+const SECRETS: [&str; 5] = ["secret", "password", "passwd", "passphrase", "pwd"];
+/// The kinds of keys that are secret. Most other keys identify something, as `Idempotency-Key` does.
+const SECRET_KEYS: [&str; 12] = [
+    "access",
+    "api",
+    "app",
+    "application",
+    "auth",
+    "encryption",
+    "functions",
+    "master",
+    "private",
+    "secret",
+    "signing",
+    "subscription",
+];
+/// The kinds of tokens that are no secret: a place in a list, a key for idempotency, or the name of a card or a device.
+const PUBLIC_TOKENS: [&str; 13] = [
+    "card",
+    "client",
+    "continuation",
+    "cursor",
+    "delta",
+    "device",
+    "idempotency",
+    "next",
+    "page",
+    "pagination",
+    "payment",
+    "request",
+    "sync",
+];
+
+/// Returns whether `name` says that its value is a secret.
+pub(crate) fn is_secret(name: &str) -> bool {
+    let name = name.to_ascii_lowercase().replace(|char: char| !char.is_alphanumeric(), "");
+    let ends_with = |text: &str, ends: &[&str]| ends.iter().any(|end| text.ends_with(end));
+    ends_with(&name, &SECRETS)
+        || name.strip_suffix("key").is_some_and(|kind| ends_with(kind, &SECRET_KEYS))
+        || name.strip_suffix("token").is_some_and(|kind| !ends_with(kind, &PUBLIC_TOKENS))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_secret;
+
+    #[test]
+    fn the_end_of_a_name_says_whether_it_is_a_secret() {
+        let secrets = "x-api-key DD-API-KEY api_key apiKey Ocp-Apim-Subscription-Key token access_token PRIVATE-TOKEN \
+                       x-amz-security-token x-session-token client_secret password newPassword user[password]";
+        for name in secrets.split(' ') {
+            assert!(is_secret(name), "{name}");
+        }
+        let others = "page_token nextPageToken ClientToken Idempotency-Key key sort_key password_changed_at token_type \
+                      max_tokens api_key_id secretary";
+        for name in others.split(' ') {
+            assert!(!is_secret(name), "{name}");
+        }
+    }
+}
