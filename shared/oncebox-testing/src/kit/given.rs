@@ -82,8 +82,8 @@ impl Given {
         self
     }
 
-    /// Fails the test if a function reports a mistake, such as a put that can overwrite a concurrent change. Other tests only
-    /// print the report.
+    /// Fails the test at once if a function reports any mistake, even a warning. Other tests print a warning, and fail only for a
+    /// stop that they do not [expect](Kit::mistakes).
     ///
     /// If the code is right, allow the mistake with [`Env::allow_mistake`](oncebox::Env::allow_mistake).
     pub fn strict(mut self) -> Self {
@@ -153,10 +153,11 @@ impl Kit {
         self.database.clone()
     }
 
-    /// Returns the names of the mistakes that the code under test has reported so far, each once.
-    #[must_use]
+    /// Returns the names of the mistakes that the code under test has reported so far, each once. Their stops then no longer fail
+    /// the test.
+    #[must_use = "check that there are only the mistakes that you expect"]
     pub fn mistakes(&self) -> Vec<&'static str> {
-        self.mistakes.log.names()
+        self.mistakes.expect()
     }
 
     /// Returns the settings, as a function reads them from its environment.

@@ -1,4 +1,4 @@
-//! Shows the mistakes that the code under test has reported, and fails a strict test.
+//! Shows the mistakes that the code under test has reported, and fails a test that does not expect them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -12,13 +12,16 @@ use oncebox::operations::MistakeLog;
 pub(crate) struct Mistakes {
     pub(crate) log: MistakeLog,
     pub(super) is_strict: bool,
+    /// The names that the test has asked for, and whose stops it therefore expects.
+    expected: Mutex<Vec<&'static str>>,
     /// What all runs of the test have printed.
     printed: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl Mistakes {
     pub(super) fn for_another_run(&self) -> Self {
-        Self { log: MistakeLog::new(), is_strict: self.is_strict, printed: Arc::clone(&self.printed) }
+        let (log, expected) = Default::default();
+        Self { log, is_strict: self.is_strict, expected, printed: Arc::clone(&self.printed) }
     }
 
     /// Applies `ALLOW_MISTAKES`, also to code that is wired without an `Env`.
@@ -26,13 +29,30 @@ impl Mistakes {
         self.log.allow(settings.get("ALLOW_MISTAKES").map_or("", String::as_str));
     }
 
-    /// Returns why the test fails, if it is strict and has a report.
+    /// Returns the names of the reports so far to the test.
+    pub(super) fn expect(&self) -> Vec<&'static str> {
+        let names = self.log.names();
+        self.expected.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&names);
+        names
+    }
+
+    /// Returns why the test fails at once, which is if it is strict and has a report.
+    pub(crate) fn strict_failure(&self) -> Option<String> {
+        (self.is_strict && !self.log.names().is_empty()).then(|| self.describe())
+    }
+
+    /// Returns why the test fails at its end, when it can no longer ask for the stops.
     pub(crate) fn failure(&self) -> Option<String> {
+        let expected = self.expected.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_unexpected = self.log.stops().iter().any(|name| !expected.contains(name));
+        let hint = "A test that expects the stop checks it with .mistakes().";
+        self.strict_failure().or_else(|| is_unexpected.then(|| format!("{} {hint}", self.describe())))
+    }
+
+    fn describe(&self) -> String {
         let lines: Vec<String> = self.lines().collect();
-        (self.is_strict && !lines.is_empty()).then(|| {
-            let calls: Vec<_> = self.log.names().iter().map(|name| format!("env.allow_mistake({name:?})")).collect();
-            format!("{}\nIf the code is right, call {} in its wiring function.", lines.join("\n"), calls.join(" and "))
-        })
+        let calls: Vec<_> = self.log.names().iter().map(|name| format!("env.allow_mistake({name:?})")).collect();
+        format!("{}\nIf the code is right, call {} in its wiring function.", lines.join("\n"), calls.join(" and "))
     }
 
     fn lines(&self) -> impl Iterator<Item = String> {

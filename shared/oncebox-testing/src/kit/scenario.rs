@@ -168,11 +168,12 @@ impl<T> Scenario<T> {
     /// Checks that the last delivery or call used all scripted faults, and in a strict test that it reported no mistake.
     #[track_caller]
     pub(super) fn check_run(&self) {
-        if let Some(failure) = self.kit.mistakes.failure() {
+        if let Some(failure) = self.kit.mistakes.strict_failure() {
             self.fail(failure);
         }
         let unused = self.kit.store().unused();
-        if unused > 0 {
+        // A stopped run sends nothing.
+        if unused > 0 && self.kit.mistakes.log.stops().is_empty() {
             self.fail(format_args!("{unused} scripted faults were not used"));
         }
     }

@@ -125,7 +125,7 @@ impl System {
     /// # Panics
     /// Panics with the seed and the history of the first run in which
     /// * `test` panics,
-    /// * a function reports a mistake in a [strict](Given::strict) test,
+    /// * a mistake stops a run that [`Run::mistakes`] has not returned to the test, or a [strict](Given::strict) test has any report,
     /// * a message ends in quarantine that [`Run::quarantined`] has not returned to the test, or
     /// * the queues never become empty.
     #[track_caller]

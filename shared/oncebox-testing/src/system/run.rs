@@ -182,8 +182,9 @@ impl Run {
         self.expected.clone()
     }
 
-    /// Returns the names of the mistakes that the functions have reported so far, each once.
-    #[must_use]
+    /// Returns the names of the mistakes that the functions have reported so far, each once. Their stops then no longer fail the
+    /// test. A stopped message is retried, so [`settle`](Self::settle) takes it to the end of its retry window.
+    #[must_use = "check that there are only the mistakes that you expect"]
     pub fn mistakes(&self) -> Vec<&'static str> {
         self.kit.mistakes()
     }
@@ -207,8 +208,10 @@ impl Run {
         if let Some(failure) = self.kit.mistakes.failure() {
             fail(failure);
         }
+        let stops = self.kit.mistakes.log.stops();
         let is_expected = |message: &QuarantinedMessage| {
             self.expected.iter().any(|known| (&known.owner, &known.body) == (&message.owner, &message.body))
+                || message.reason == Reason::Exhausted && stops.iter().any(|name| message.detail.contains(name))
         };
         if let Some(message) = self.quarantine().iter().find(|message| !is_expected(message)) {
             fail(format_args!("{}\nIf the test expects this, check it with .quarantined().", describe(message)));

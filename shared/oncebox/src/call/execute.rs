@@ -16,7 +16,7 @@ use crate::effect::error::HandlerError;
 use crate::engine::{Committer, Delivery, Verdict, id_reused};
 use crate::inbox::{InboxKey, TransactionFailure};
 use crate::lambda::drop_panic;
-use crate::telemetry::redacted_message;
+use crate::telemetry::{Stop, redacted_message};
 use crate::time::Deadline;
 
 /// How often the lease can change hands while a delivery tries to get it.
@@ -38,6 +38,8 @@ pub(crate) struct Execution<'a> {
     pub(crate) table: &'a str,
     pub(crate) committer: &'a Committer,
     pub(crate) delivery: &'a Delivery<'a>,
+    /// The mistake of the handler's run, which may only continue the call that is pending.
+    pub(crate) stop: Option<Stop>,
 }
 
 /// A pending call that only this delivery can continue until the lease expires.
@@ -62,6 +64,9 @@ impl Execution<'_> {
     /// Returns the verdict that [`run`](Self::run) would have now if the provider accepted the call, without sending or
     /// writing anything.
     pub(crate) async fn dry_run(&self) -> Verdict {
+        if let Err(stopped) = self.call_despite_stop().await {
+            return stopped;
+        }
         if let Some(loss) = self.delivery.loss() {
             return self.recorded_call(loss).err().unwrap_or(Verdict::Applied);
         }
@@ -124,6 +129,13 @@ impl Execution<'_> {
         let mut replaces: Option<String> = None;
         let mut step = NextStep::Send;
         for _ in 0..MAX_LEASE_ATTEMPTS {
+            if replaces.is_none()
+                && let Some(existing) = self.call_despite_stop().await?
+            {
+                step = self.next_step(&existing)?;
+                replaces = Some(existing.lease.clone());
+                pending = self.take_over(existing);
+            }
             let Err(error) = self.store(&inbox_key, &pending, replaces.as_deref()).await? else {
                 let sends_again = self.plan.idempotency == Idempotency::None(OnUnknown::SendAgain);
                 if sends_again && replaces.is_some() && matches!(step, NextStep::Send) {
@@ -160,6 +172,22 @@ impl Execution<'_> {
             pending = self.take_over(existing);
         }
         Err(Verdict::Transient("other deliveries of this event are processing the call".to_owned()))
+    }
+
+    /// Returns the pending call if the run has a stop. A call that may have been sent must continue, so only a new one is stopped.
+    ///
+    /// # Errors
+    /// Returns the verdict of a stopped call.
+    pub(crate) async fn call_despite_stop(&self) -> Result<Option<PendingCall>, Verdict> {
+        let Some(stop) = &self.stop else { return Ok(None) };
+        let key = PendingCall::key_of(&self.committer.consumer, self.delivery.event);
+        match self.committer.database.get(self.table, key).await.map_err(|error| Verdict::failed(&error))? {
+            Some(row) => PendingCall::read(&row).map(Some).ok_or_else(incomplete),
+            None => {
+                stop.clone().put_back();
+                Err(Verdict::Transient(stop.to_string()))
+            }
+        }
     }
 
     pub(super) fn new_call(&self) -> PendingCall {

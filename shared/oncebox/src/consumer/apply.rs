@@ -159,10 +159,11 @@ impl Processor {
         let commit = |work| self.commit(work, delivery);
         let result = delivery.run_until_done(&committer.database, run, has_effects, commit).await;
         debug_assert!(!delivery.turn.is_provisional(), "a provisional run causes no verdict");
-        match result {
+        let verdict = match result {
             Err(verdict) if delivery.receive_count <= 1 => self.unless_applied(verdict, delivery).await,
             Ok(verdict) | Err(verdict) => verdict,
-        }
+        };
+        committer.with_stop(verdict, delivery).await
     }
 
     /// Commits what one run of the handler has returned. The error is the verdict of work that is not [accepted](Self::accept).
@@ -219,7 +220,7 @@ impl Processor {
         delivery.was_provisional().await;
         match self.committer.write_alone(&next, delivery).await {
             Attempt::Done(verdict) if matches!(verdict.action(), MessageAction::Acknowledge) => Verdict::Unhandled,
-            Attempt::Done(verdict) => verdict,
+            Attempt::Done(verdict) => self.committer.with_stop(verdict, delivery).await,
             Attempt::Rerun | Attempt::Outdated => {
                 Verdict::Transient("the item changed while it was written".to_owned())
             }

@@ -43,7 +43,8 @@ pub struct Builder<S = ()> {
     needs_provider: bool,
     can_call: bool,
     is_without_inbox: bool,
-    duplicate_handlers: Vec<BuildError>,
+    /// What the setters have found wrong.
+    early_mistakes: Vec<BuildError>,
     queue: Option<Arc<dyn Queue>>,
 }
 
@@ -128,6 +129,14 @@ pub enum BuildError {
         /// What is wrong, and how to correct it.
         problem: &'static str,
     },
+    /// The wiring has a [mistake](crate::telemetry), such as a setting without an effect.
+    #[error("consumer {consumer:?} is {stop}")]
+    Stopped {
+        /// The consumer.
+        consumer: String,
+        /// The name, the cause and the remedy of the mistake.
+        stop: String,
+    },
 }
 
 impl Consumer {
@@ -180,7 +189,7 @@ impl Consumer {
             needs_provider: false,
             can_call: false,
             is_without_inbox: false,
-            duplicate_handlers: Vec::new(),
+            early_mistakes: Vec::new(),
             queue: None,
         }
     }
@@ -242,7 +251,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         let handler = TypedHandler::<E, S, M, H>::new(handler, Arc::clone(&self.state));
         if versions.insert(version, Box::new(handler)).is_some() {
             let consumer = self.inner.processor.committer.consumer.clone();
-            self.duplicate_handlers.push(BuildError::DuplicateHandler { consumer, event_type, version });
+            self.early_mistakes.push(BuildError::DuplicateHandler { consumer, event_type, version });
         }
         self
     }
@@ -252,20 +261,20 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// Decoders with a condition are tried first. Apart from that, they are tried in the order of these calls.
     pub fn decode(mut self, decoder: impl Into<Decoder>) -> Self {
         let decoder: Decoder = decoder.into();
-        self.inner.processor.committer.database.reporter.enter(|| decoder.report_contradiction());
+        self.early_mistakes.extend(self.stop_of(|| decoder.report_contradiction()));
         self.inner.processor.decoders.0.push(decoder);
         self
     }
 
     /// Applies the settings of a consumer function. Call it before the other setters: it replaces the tables, the
-    /// retention, the retry window and the receive count, and reports each one that had another value.
-    pub fn config(self, config: &Config) -> Self {
-        for setter in self.replaced_by(config) {
-            let what = format_args!(
+    /// retention, the retry window and the receive count, and the consumer does not start if one had another value.
+    pub fn config(mut self, config: &Config) -> Self {
+        let report = |setter| {
+            Mistake::SettingIgnored.report(format_args!(
                 "the settings replace the value of .{setter}(…); to keep it, call .{setter}(…) after .config(…)"
-            );
-            self.inner.processor.committer.database.reporter.report(Mistake::SettingIgnored, &what);
-        }
+            ));
+        };
+        self.early_mistakes.extend(self.stop_of(|| self.replaced_by(config).for_each(report)));
         let mut builder = self
             .quarantine(config.quarantine_table.as_str())
             .retention(config.retention)
@@ -566,7 +575,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         let consumer = || name.clone();
         let mut mistakes = Vec::new();
         mistakes.extend(name_problem(&name).map(|problem| BuildError::InvalidName { name: consumer(), problem }));
-        mistakes.append(&mut self.duplicate_handlers);
+        mistakes.append(&mut self.early_mistakes);
         if processor.handlers.is_empty() {
             mistakes.push(BuildError::NoHandler(consumer()));
         }
@@ -596,7 +605,16 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         if self.needs_on_unhandled && processor.unhandled.advance.is_none() {
             mistakes.push(BuildError::NoOnUnhandled(consumer()));
         }
+        #[cfg(feature = "http")]
+        mistakes.extend(self.stop_of(|| self.inner.processor.calls.report_replaced_rate()));
         mistakes
+    }
+
+    /// Returns the error of a check that reports a mistake which the function does not allow.
+    fn stop_of(&self, check: impl FnOnce()) -> Option<BuildError> {
+        let Committer { consumer, database, .. } = &self.inner.processor.committer;
+        let stop = database.reporter.catch(check)?.to_string();
+        Some(BuildError::Stopped { consumer: consumer.clone(), stop })
     }
 
     /// Adds every mistake to those of the settings. One that a setting causes is named once, after that setting.
@@ -629,8 +647,6 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         if self.inner.processor.committer.outbox.is_some() {
             self.inner.processor.decoders.warn_of_uninherited_extensions();
         }
-        #[cfg(feature = "http")]
-        self.inner.processor.committer.database.reporter.enter(|| self.inner.processor.calls.report_replaced_rate());
         self.inner.processor.open_tables();
         Consumer { inner: Arc::new(self.inner), queue: self.queue, state: PhantomData }
     }

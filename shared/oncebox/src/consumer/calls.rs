@@ -10,7 +10,7 @@ use crate::call::{ClientCall, Execution, Gates, check_not_pending};
 use crate::effect::Effects;
 use crate::engine::{Attempt, Committer, Delivery, Verdict};
 use crate::http::{HttpCall, HttpSender, Provider};
-use crate::telemetry::Mistake;
+use crate::telemetry::{Mistake, Stop};
 
 /// A call that a handler has returned.
 #[derive(Debug)]
@@ -129,8 +129,14 @@ impl Calls {
                             return Err(Verdict::Permanent(problem));
                         }
                     };
-                    let execution =
-                        Execution { plan: &call.plan, target: provider.target(), table, committer, delivery };
+                    let execution = Execution {
+                        plan: &call.plan,
+                        target: provider.target(),
+                        table,
+                        committer,
+                        delivery,
+                        stop: Stop::take(),
+                    };
                     match mode {
                         Mode::Deliver => self.gates.run(&execution, sender).await,
                         Mode::DryRun => execution.dry_run().await,
@@ -138,7 +144,7 @@ impl Calls {
                 }
                 Call::Client(call) => {
                     let (plan, target, sender) = call.into_parts()?;
-                    let execution = Execution { plan: &plan, target, table, committer, delivery };
+                    let execution = Execution { plan: &plan, target, table, committer, delivery, stop: Stop::take() };
                     match mode {
                         Mode::Deliver => self.gates.run(&execution, sender).await,
                         Mode::DryRun => execution.dry_run().await,

@@ -15,11 +15,14 @@ use super::invocation::{Timeout, timeout};
 use super::record::Record;
 use crate::decode::Events;
 use crate::dynamodb::Coordinator;
-use crate::dynamodb::guard::read_log;
+use crate::effect::error::HandlerError;
 use crate::effect::{Effects, Reads};
-use crate::engine::{Delivery, InboxLookup, MessageAction, ReceiptNotes, RecordTrace, Verdict, id_reused};
+use crate::engine::{
+    Delivery, InboxLookup, MessageAction, ReceiptNotes, RecordTrace, Verdict, id_reused, in_event_scope,
+};
 use crate::event::{Envelope, Malformed};
 use crate::json::FromFields;
+use crate::telemetry::Stop;
 use crate::time::Deadline;
 
 /// What a delivery would do with an event.
@@ -127,7 +130,7 @@ impl Processor {
             #[cfg(feature = "fault-injection")]
             message: [None; 2],
         };
-        read_log::begin(self.dry_run_delivery(&delivery)).await.unwrap_or_else(|verdict| verdict)
+        in_event_scope(self.dry_run_delivery(&delivery)).await.unwrap_or_else(|verdict| verdict)
     }
 
     /// The error is the verdict of an event that would not get as far as its write.
@@ -149,7 +152,21 @@ impl Processor {
             return Err(Verdict::Duplicate);
         }
 
-        let work = handler?.run(Reads::for_run(committer.database.clone(), delivery.turn.begin_run())).await;
+        let run = delivery.turn.begin_run();
+        let (work, _) = run.clone().watch(handler?.run(Reads::for_run(committer.database.clone(), run))).await;
+        let verdict = self.dry_run_work(work, delivery).await;
+        match Stop::current() {
+            Some(_) => Err(committer.with_stop(verdict.unwrap_or_else(|verdict| verdict), delivery).await),
+            None => verdict,
+        }
+    }
+
+    async fn dry_run_work(
+        &self,
+        work: Result<Work, HandlerError>,
+        delivery: &Delivery<'_>,
+    ) -> Result<Verdict, Verdict> {
+        let committer = &self.committer;
         match self.accept(work, delivery).await? {
             Work::Transaction(effects) => committer.check(effects, None, delivery).and(Ok(Verdict::Applied)),
             Work::Write(SingleWrite(write)) => {

@@ -12,9 +12,10 @@ use super::groups::BatchEntry;
 use super::invocation::{Invocation, Timeout};
 use super::result::RecordResult;
 use crate::dynamodb::Turn;
-use crate::dynamodb::guard::read_log;
 use crate::effect::Gap;
-use crate::engine::{Committer, Delivery, InboxLookup, MessageAction, ReceiptNotes, RecordTrace, Verdict};
+use crate::engine::{
+    Committer, Delivery, InboxLookup, MessageAction, ReceiptNotes, RecordTrace, Verdict, in_event_scope,
+};
 use crate::event::{Envelope, Malformed};
 use crate::lambda::drop_panic;
 use crate::quarantine::{MessageRow, Reason};
@@ -96,7 +97,7 @@ impl Processor {
                         message: [&entry.record.queue_arn, &entry.record.receipt_handle].map(Option::as_deref),
                     };
                     // In a box, because the futures around this one would otherwise copy its 3 KB several times.
-                    let apply = read_log::begin(Box::pin(self.apply(&delivery)));
+                    let apply = in_event_scope(Box::pin(self.apply(&delivery)));
                     let verdict = self.isolate(invocation.timer.clone(), apply).await;
                     delivery.report_losses(&verdict, entry.record.retried_for(start));
                     verdict

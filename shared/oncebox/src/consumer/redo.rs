@@ -19,8 +19,8 @@ use super::batch::RESPONSE_TIME;
 use super::handler::PreparedHandler;
 use super::invocation::{Timeout, timeout};
 use super::record::Record;
-use crate::dynamodb::guard::read_log;
 use crate::dynamodb::{Coordinator, Footprint};
+use crate::engine::in_event_scope;
 use crate::engine::{
     Comparison, Decision, Delivery, InboxLookup, MessageAction, Obstacle, ReceiptNotes, RecordTrace, Verdict, Wait,
 };
@@ -347,7 +347,7 @@ impl RedoRequest<'_> {
             message: [None; 2],
         };
         let work =
-            read_log::begin(Box::pin(self.processor.restore_step(&delivery, step))).instrument(task.trace.span.clone());
+            in_event_scope(Box::pin(self.processor.restore_step(&delivery, step))).instrument(task.trace.span.clone());
         let verdict = coordinator.run(pin!(self.processor.isolate(self.timer.clone(), work))).await;
         // A handler passes a failed read on as its own error, and a request that hangs has none.
         let is_outage = database.failed_reads() != failed_reads || self.timer.peek().is_some();

@@ -13,6 +13,7 @@ use super::guard::{note_request, read_log};
 use super::item_id::table_of;
 use super::layer::{Layer, Layered};
 use super::{Item, Store, StoreError, WriteError};
+use crate::telemetry::Stop;
 use crate::telemetry::report::{MistakeLog, Reporter};
 use crate::time::{Clock, Deadline, IdGenerator, RandomIds, SystemClock};
 
@@ -83,7 +84,7 @@ impl Database {
     /// Runs `work`, and reports its mistakes as those of this database's function.
     #[doc(hidden)]
     pub fn reporting<F: Future>(&self, work: F) -> impl Future<Output = F::Output> {
-        self.reporter.scope(read_log::join(work)).inspect(|_| self.reporter.emit_metrics(|| self.now()))
+        self.reporter.scope(Stop::scope(read_log::join(work))).inspect(|_| self.reporter.emit_metrics(|| self.now()))
     }
 
     /// Returns this database with another store around its own.

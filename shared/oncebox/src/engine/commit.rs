@@ -4,7 +4,7 @@ use aws_sdk_dynamodb::types::TransactWriteItem;
 
 use super::attempt::{Attempt, explain_failure, invalid_action, stale};
 use super::fingerprint::Fingerprint;
-use super::{Committer, Delivery, Verdict};
+use super::{Committer, Delivery, Verdict, unless_stopped};
 use crate::dynamodb::{Address, FIRST_WRITE, INBOX_ROW, Intent, PendingCommit, WriteError};
 use crate::effect::{ConditionalEffect, Effects, OnConditionFailed};
 use crate::inbox::TransactionFailure;
@@ -52,6 +52,7 @@ impl Committer {
         let writes = || Ok((writes, Intent::added_checks(&intents)));
         let (mut actions, rows) = self.build(Some(&key), fingerprint, writes, effects.outgoing, end_call, delivery)?;
         Intent::add_guards(&mut intents, &mut actions, FIRST_WRITE);
+        unless_stopped()?;
         #[cfg(feature = "fault-injection")]
         self.sabotage.before_commit(&mut actions, delivery.message).await;
 

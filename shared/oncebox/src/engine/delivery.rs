@@ -7,14 +7,14 @@ use std::time::Duration;
 use futures::FutureExt;
 use jiff::Timestamp;
 
-use super::{Attempt, Decision, ReceiptNotes, RecordTrace, Verdict};
+use super::{Attempt, Decision, ReceiptNotes, RecordTrace, Verdict, unless_stopped};
 use crate::dynamodb::guard::read_log;
 use crate::dynamodb::{Database, Turn};
 use crate::effect::Reads;
 use crate::event::Envelope;
 use crate::inbox::Loss;
 use crate::outbox::Row;
-use crate::telemetry::Mistake;
+use crate::telemetry::{Mistake, Stop};
 use crate::time::Deadline;
 
 /// Longer than any invocation: Lambda's API reference allows 90 minutes for event source mappings on managed instances.
@@ -77,13 +77,22 @@ impl Delivery<'_> {
         commit: impl Fn(T) -> C,
     ) -> Result<Verdict, E> {
         let (earlier_reads, mut false_conditions) = (read_log::len(), 0);
+        let earlier_stop = Stop::current();
         while false_conditions < MAX_RUNS {
+            // Nothing follows from a run that is repeated.
             read_log::truncate(earlier_reads);
+            drop(Stop::take());
+            earlier_stop.iter().cloned().for_each(Stop::put_back);
+
             let Some(output) = self.run(database, &handler, &has_effects).await else { continue };
             match commit(output).await {
                 Ok(Attempt::Done(_)) | Err(_) if self.was_provisional().await => {}
                 Ok(Attempt::Done(verdict)) => return Ok(verdict),
-                Ok(Attempt::Rerun) => false_conditions += 1,
+                // The failure of a commit can show a mistake, which another run would only repeat.
+                Ok(Attempt::Rerun) => match unless_stopped() {
+                    Ok(()) => false_conditions += 1,
+                    Err(stopped) => return Ok(stopped),
+                },
                 Ok(Attempt::Outdated) => {}
                 Err(error) => return Err(error),
             }

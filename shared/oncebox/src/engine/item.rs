@@ -166,6 +166,9 @@ impl Committer {
             Ok(built) => built,
             Err(verdict) => return Attempt::Done(verdict),
         };
+        if let Err(verdict) = self.unless_item_stopped(effect, delivery).await {
+            return Attempt::Done(verdict);
+        }
 
         let position = if key.is_some() { FIRST_WRITE } else { 0 };
         let explain = |error: &WriteError| match key
@@ -185,6 +188,9 @@ impl Committer {
             Ok(write) => write,
             Err(problem) => return permanent(&problem),
         };
+        if let Err(verdict) = self.unless_item_stopped(effect, delivery).await {
+            return Attempt::Done(verdict);
+        }
         let result = {
             let _timer = delivery.trace.time_commit();
             delivery.turn.write(&write, delivery.deadline).await

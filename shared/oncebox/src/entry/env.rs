@@ -192,7 +192,7 @@ impl Env {
         self.outbox_of(self.consumer_name.borrow().as_deref())
     }
 
-    /// Stops this function's reports of one [mistake](crate::telemetry), such as `"body-cut"`, in production and in tests.
+    /// Lets this function go on after one [mistake](crate::telemetry), such as `"unchecked-read"`, in production and in tests.
     /// Call it before the rest of the wiring. The setting `ALLOW_MISTAKES` does the same for a list of names.
     pub fn allow_mistake(&self, name: &str) {
         match Mistake::problem_of(name) {

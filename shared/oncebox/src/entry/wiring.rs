@@ -6,6 +6,7 @@ use super::env::{Env, EnvParts, take_settings};
 use super::function::Function;
 use crate::config::{ConfigError, Reader};
 use crate::dynamodb::Database;
+use crate::telemetry::Stop;
 
 impl EnvParts {
     /// Creates the parts with the real clients.
@@ -44,8 +45,12 @@ impl EnvParts {
     ) -> Result<F::Ready, ConfigError> {
         // The result of `fn(&Env) -> impl Function` borrows its argument, so only a lifetime that `wire` can name will do.
         let env: &'static Env = Box::leak(Box::new(Env::new(self)));
-        // Without `reporting`, the first invocation emits the metric, when it is certain to reach CloudWatch.
-        let function = env.database().reporter.scope(async { wire(env).prepare(env).await }).await;
+        let prepare = async {
+            let function = wire(env).prepare(env).await;
+            Stop::take().into_iter().for_each(|stop| env.mistakes().add(format!("the wiring is {stop}")));
+            function
+        };
+        let function = env.database().reporter.scope(Stop::scope(prepare)).await;
         let settings = take_settings(&mut env.mistakes());
         match function {
             Ok(function) => settings.finish(function),

@@ -39,7 +39,7 @@ use crate::effect::Outgoing;
 use crate::event::Emit;
 use crate::inbox::spans::Spans;
 use crate::inbox::{IdempotentRequest, InboxTable, RepeatedRequest};
-use crate::telemetry::redacted_debug;
+use crate::telemetry::{Mistake, Stop, redacted_debug};
 use crate::time::Deadline;
 
 /// How long a producer tries to publish its events after the commit. Until a row has this age, the relay leaves it to the
@@ -149,6 +149,10 @@ pub enum CommitError {
     /// An event or the transaction is invalid, so the same transaction will never succeed.
     #[error("nothing was written: {0}")]
     Invalid(String),
+    /// The code has a [mistake](crate::telemetry) that would do harm. The same request can succeed after it is corrected, so HTTP
+    /// APIs return 500.
+    #[error("nothing was written: {0}")]
+    Stopped(String),
     /// DynamoDB rejected the transaction, and the same transaction will never succeed.
     #[error("nothing was written: DynamoDB rejected the transaction")]
     Rejected(#[source] WriteError),
@@ -297,11 +301,18 @@ impl Outbox {
     ) -> Result<CommitOutcome, CommitError> {
         let mut commit = self.prepare(transaction, seen).map_err(CommitError::Invalid)?;
         let deadline = Deadline::after(self.database.now(), self.commit_timeout);
+        if let Some(stop) = Stop::take() {
+            return self.stopped(stop, commit.request.as_ref()).await;
+        }
         if let Some(read) = commit.contradicting_read(seen) {
             return Ok(CommitOutcome::Outdated(vec![read.table.clone()]));
         }
 
         if let Err(unconfirmed) = self.send(&mut commit, deadline).await {
+            // The item that DynamoDB has returned can show that a condition was false by mistake.
+            if let Some(stop) = Stop::take().filter(|_| !unconfirmed.is_in_doubt && !unconfirmed.has_false_guard) {
+                return self.stopped(stop, commit.request.as_ref()).await;
+            }
             return self.explain_failure(commit, unconfirmed);
         }
 
@@ -313,10 +324,25 @@ impl Outbox {
         Ok(CommitOutcome::Committed(Committed { event_ids }))
     }
 
+    /// Returns the end of a commit with a mistake. A request that was committed earlier still gets its response.
+    async fn stopped(&self, stop: Stop, request: Option<&IdempotentRequest>) -> Result<CommitOutcome, CommitError> {
+        if let Some(request) = request
+            && let Some(repeated) = self.find_request(request).await?
+        {
+            return Ok(CommitOutcome::Repeated(repeated));
+        }
+        Err(CommitError::Stopped(stop.raise()))
+    }
+
     /// Builds the actions of a transaction, or returns why it is invalid. Events get their ids here, so every attempt has the
     /// same ones.
     fn prepare(&self, transaction: Transaction, seen: &Seen) -> Result<PreparedCommit<'_>, String> {
-        let Transaction { actions, outgoing: Outgoing { events, timers }, request } = transaction;
+        let Transaction { actions, outgoing: Outgoing { events, timers }, request, has_second_key } = transaction;
+        if has_second_key {
+            Mistake::ArgumentIgnored.report(
+                "a transaction is made idempotent twice, which commit.run does by itself, and only the last key is stored",
+            );
+        }
 
         // The business writes come first, so that their positions in DynamoDB's response are the caller's.
         let (mut actions, mut intents) = actions.build(seen)?;

@@ -7,7 +7,6 @@ use crate::dynamodb::{Action, Actions, Write};
 use crate::effect::Outgoing;
 use crate::event::{Emit, Event};
 use crate::inbox::IdempotentRequest;
-use crate::telemetry::Mistake;
 
 /// Business writes and the events that announce them, of which [`Outbox::commit`](super::Outbox::commit) writes all or
 /// none.
@@ -19,6 +18,8 @@ pub struct Transaction {
     pub(super) actions: Actions,
     pub(super) outgoing: Outgoing,
     pub(super) request: Option<IdempotentRequest>,
+    /// The commit reports that, because a transaction can be built outside of any request.
+    pub(super) has_second_key: bool,
 }
 
 impl Transaction {
@@ -82,11 +83,7 @@ impl Transaction {
     /// In [`Outbox::run`](super::Outbox::run), the key counts only if the closure returns this transaction. So refuse a request
     /// with a condition, and not with an error of the closure.
     pub fn idempotent(mut self, request: IdempotentRequest) -> Self {
-        if self.request.replace(request).is_some() {
-            Mistake::ArgumentIgnored.report(
-                "a transaction is made idempotent twice, which commit.run does by itself, and only the last key is stored",
-            );
-        }
+        self.has_second_key |= self.request.replace(request).is_some();
         self
     }
 

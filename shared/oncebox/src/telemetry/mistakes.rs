@@ -1,9 +1,10 @@
-//! The mistakes that a function reports: code that runs without an error, and is probably wrong.
+//! The mistakes that a function reports: code that runs without an error, and is probably wrong. One that would do harm
+//! [stops](super::stop) its run, and any other is a warning.
 //!
 //! A name is permanent, because users allow a mistake by it. Each has a row in `docs/troubleshooting.md`.
 
 macro_rules! mistakes {
-    ($($variant:ident = $name:literal, $remedy:literal;)*) => {
+    ($($variant:ident = $name:literal, $severity:ident, $remedy:literal;)*) => {
         /// A kind of mistake. [`report`](Self::report) tells its author.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(crate) enum Mistake {
@@ -19,6 +20,12 @@ macro_rules! mistakes {
                 }
             }
 
+            pub(super) fn severity(self) -> Severity {
+                match self {
+                    $(Self::$variant => Severity::$severity,)*
+                }
+            }
+
             /// Returns what to write instead.
             pub(super) fn remedy(self) -> &'static str {
                 match self {
@@ -29,82 +36,78 @@ macro_rules! mistakes {
     };
 }
 
-impl Mistake {
-    /// Returns whether correct code can cause this report too. A warning is logged and fails a strict test, but raises no alarm.
-    pub(super) fn is_warning(self) -> bool {
-        matches!(
-            self,
-            Self::UnguardedNewAttribute
-                | Self::ComparesMissingAttribute
-                | Self::MisplacedFloor
-                | Self::TimerReplaced
-                | Self::BodyCut
-                | Self::RefusalStored
-        )
-    }
+/// What follows from a mistake.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Severity {
+    /// Nothing is written or sent, and the alarm fires.
+    Stop,
+    /// The alarm fires, and the run goes on.
+    Alarm,
+    /// It does no harm, or a stop would prevent none. It is logged and fails a strict test, but raises no alarm.
+    Warning,
 }
 
 mistakes! {
     // Reads and writes.
-    GuardDropped = "guard-dropped",
+    GuardDropped = "guard-dropped", Alarm,
         "Read the item into a struct with fewer fields, write less in one transaction, and use one Table for the read and \
          the write. Give a put that creates an item the condition attribute_not_exists.";
-    GuardKeepsFailing = "guard-keeps-failing",
+    GuardKeepsFailing = "guard-keeps-failing", Warning,
         "Read the item into a struct without these fields, and write it with an update instead of a put.";
-    UnguardedPut = "unguarded-put",
+    UnguardedPut = "unguarded-put", Alarm,
         "Read the whole item by its key with the Reads that belongs to this commit. If the new values do not depend on the \
          earlier read, you can instead change only those with table.item(key).";
-    UnguardedNewAttribute = "unguarded-new-attribute",
+    UnguardedNewAttribute = "unguarded-new-attribute", Warning,
         "Add the attribute with table.item(key).set(…), or read the item into a struct that has it as a field.";
-    PutChangesType = "put-changes-type",
+    PutChangesType = "put-changes-type", Alarm,
         "Change only the other attributes with table.item(key), or give the field a type that is stored as it was read.";
-    PutErasesAttribute = "put-erases-attribute",
+    PutErasesAttribute = "put-erases-attribute", Alarm,
         "Add the field to the struct, or change only some attributes with table.item(key).";
-    PathTakenAsName = "path-taken-as-name",
+    PathTakenAsName = "path-taken-as-name", Alarm,
         "Read the item and set the whole attribute, or use the SDK's Update with one placeholder for each part of the path.";
-    ArgumentIgnored = "argument-ignored",
+    ArgumentIgnored = "argument-ignored", Stop,
         "Remove the call that has no effect.";
-    ComparesMissingAttribute = "compares-missing-attribute",
+    ComparesMissingAttribute = "compares-missing-attribute", Warning,
         "Read the item into a struct, and compare in Rust instead. With #[serde(default)], a missing counter is 0. With an \
          Option, None is older than every value: if stored < Some(new) { … }. To refuse such an item on purpose, add if_some.";
-    MisplacedFloor = "misplaced-floor",
+    MisplacedFloor = "misplaced-floor", Warning,
         "Put leaving_at_least directly after the subtraction. If you want that number to become negative, move its subtraction to the \
          end of the write.";
-    NumberComparedAsText = "number-compared-as-text",
+    NumberComparedAsText = "number-compared-as-text", Alarm,
         "Store the attribute as a number, and compare it with a number.";
-    UpsertAttributesDiffer = "upsert-attributes-differ",
+    UpsertAttributesDiffer = "upsert-attributes-differ", Warning,
         "Let every event set the same attributes, or give each event type an item of its own.";
 
     // Events and timers.
-    TimerReplaced = "timer-replaced",
+    TimerReplaced = "timer-replaced", Warning,
         "Give each timer of an entity a name of its own.";
-    AttributeDropped = "attribute-dropped",
+    AttributeDropped = "attribute-dropped", Alarm,
         "Give the emitted event fewer message attributes of its own.";
 
     // Decoders.
-    DecoderSkipped = "decoder-skipped",
+    DecoderSkipped = "decoder-skipped", Alarm,
         "If the decoder's id identifies the event, claim such messages with .when(…). That changes their inbox keys, so a \
          copy of an earlier event is applied again.";
-    DecoderFieldMissing = "decoder-field-missing",
+    DecoderFieldMissing = "decoder-field-missing", Alarm,
         "Correct the pointer.";
 
     // Calls.
-    SecretInHeader = "secret-in-header",
+    SecretInHeader = "secret-in-header", Alarm,
         "Return the header from the provider's .credentials(…), whose headers are never stored.";
-    HeaderNotKept = "header-not-kept",
+    HeaderNotKept = "header-not-kept", Alarm,
         "Name the header in .keep_headers([…]) of the call, which keeps 8 headers of up to 1 KiB.";
-    BodyCut = "body-cut",
+    BodyCut = "body-cut", Warning,
         "Raise .max_response_bytes(…) of the call, up to 128 KiB, or ask the provider for less.";
-    CallSettingIgnored = "call-setting-ignored",
+    CallSettingIgnored = "call-setting-ignored", Alarm,
         "Until then, that part of the call has no effect.";
 
     // Requests of an API.
-    CookieStored = "cookie-stored",
+    CookieStored = "cookie-stored", Alarm,
         "Set the cookie outside of commit.run, so that the inbox does not keep it.";
-    RefusalStored = "refusal-stored",
+    RefusalStored = "refusal-stored", Warning,
         "Return the refusal as an Err, which is not stored.";
 
     // Wiring.
-    SettingIgnored = "setting-ignored",
-        "Until then, the value has no effect.";
+    SettingIgnored = "setting-ignored", Stop,
+        "The value would have no effect.";
 }

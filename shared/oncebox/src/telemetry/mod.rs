@@ -5,8 +5,8 @@
 //!   id.
 //! * Each invocation ends with a line of metrics in CloudWatch's embedded metric format, on standard output and with
 //!   any subscriber.
-//! * Code that is almost certainly wrong is reported in a line with the field `mistake`, and in the metric `Mistakes`.
-//!   Code that can also be right gets only the line, as a warning. `RUST_LOG` cannot hide that line.
+//! * A mistake that would do harm stops its run. It is reported in a line with the field `mistake`, and in the metric `Mistakes`.
+//!   Any other gets only the line, as a warning. `RUST_LOG` cannot hide that line.
 //! * Panics are logged with their location and without their message.
 //!
 //! `oncebox::run` starts all of this. A `main` with its own subscriber should still keep payload out of panics:
@@ -22,6 +22,7 @@ mod metrics;
 mod mistakes;
 mod redact;
 pub(crate) mod report;
+mod stop;
 mod targets;
 
 pub(crate) use aws_messages::without_values;
@@ -31,6 +32,7 @@ pub(crate) use metrics::{IN_INVOCATION, Metrics};
 pub(crate) use mistakes::Mistake;
 pub use redact::redacted_message;
 pub(crate) use redact::{RedactedError, redacted_debug, redacted_name};
+pub(crate) use stop::Stop;
 use targets::MISTAKES;
 pub use targets::{METRICS, SPANS};
 

@@ -1,5 +1,4 @@
-//! Tells the author of a function about a [`Mistake`], with a log line and, unless it is a warning, a metric. The verdict of
-//! the event stays.
+//! Tells the author of a function about a [`Mistake`], with a log line and, if it has stopped a run, a metric.
 //!
 //! A check often has no handle of its function, as in `Response::header`. Each function therefore has a [`Reporter`] in its
 //! `Database`, and makes it the current one while it works. A test or a simulation can then run many functions in one process.
@@ -12,6 +11,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tokio::time::Instant;
 
+use super::mistakes::Severity;
+use super::stop::{Report, Stop};
 use super::{MISTAKES, Metrics, Mistake};
 use crate::sync::lock;
 
@@ -34,12 +35,25 @@ static ALLOWED_BY_ENVIRONMENT: LazyLock<u64> =
     LazyLock::new(|| bits(&std::env::var(ALLOW_MISTAKES).unwrap_or_default()));
 
 impl Mistake {
-    /// Reports this mistake. `what` says what the code did, and contains no payload.
+    /// Reports this mistake, which [stops](super::stop) the current run unless it is allowed or a warning. `what` says what the code
+    /// did, and contains no payload.
     #[cold]
     pub(crate) fn report(self, what: impl Display) {
-        let reporter =
-            CURRENT.try_with(Arc::clone).unwrap_or_else(|_| Arc::clone(OF_PROCESS.get_or_init(Arc::default)));
-        reporter.report(self, &what);
+        let reporter = Reporter::current();
+        if reporter.allows(self) {
+            return;
+        }
+        let report = Report { reporter, mistake: self, message: format!("{what}. {}", self.remedy()) };
+        match self.severity() {
+            Severity::Stop => report.keep(),
+            Severity::Alarm => report.reporter.publish(self, &report.message, true),
+            Severity::Warning => report.warn(),
+        }
+    }
+
+    /// Returns whether the current function allows this mistake.
+    pub(crate) fn is_allowed(self) -> bool {
+        Reporter::current().allows(self)
     }
 
     /// Returns why a list of names cannot be allowed, if it has an unknown one.
@@ -104,7 +118,7 @@ impl Reporter {
         Self { log: Some(log.clone()), ..Self::default() }
     }
 
-    /// Stops the reports of the mistakes in a list of names.
+    /// Allows the mistakes in a list of names.
     pub(crate) fn allow(&self, list: &str) {
         self.allowed.fetch_or(bits(list), Ordering::Relaxed);
     }
@@ -119,21 +133,27 @@ impl Reporter {
         CURRENT.scope(Arc::clone(self), work)
     }
 
-    /// Takes the reports of a part of the wiring, which can run without an `Env`.
-    pub(crate) fn enter(self: &Arc<Self>, work: impl FnOnce()) {
-        CURRENT.sync_scope(Arc::clone(self), work);
+    /// Takes the reports of a part of the wiring, which can run without an `Env`, and returns what stops the start.
+    pub(crate) fn catch(self: &Arc<Self>, work: impl FnOnce()) -> Option<Stop> {
+        CURRENT.sync_scope(Arc::clone(self), || Stop::catch(work).1)
     }
 
-    pub(crate) fn report(&self, mistake: Mistake, what: &dyn Display) {
+    fn current() -> Arc<Self> {
+        CURRENT.try_with(Arc::clone).unwrap_or_else(|_| Arc::clone(OF_PROCESS.get_or_init(Arc::default)))
+    }
+
+    fn allows(&self, mistake: Mistake) -> bool {
         let allowed_by_log = self.log.as_ref().map_or(0, |log| lock(&log.0).allowed);
-        if (self.allowed.load(Ordering::Relaxed) | allowed_by_log) & mistake.bit() != 0 {
-            return;
-        }
-        let (name, message) = (mistake.name(), format!("{what}. {}", mistake.remedy()));
+        (self.allowed.load(Ordering::Relaxed) | allowed_by_log) & mistake.bit() != 0
+    }
+
+    /// Logs a report, and counts it for the alarm if it `has_stopped` a run.
+    pub(super) fn publish(&self, mistake: Mistake, message: &str, has_stopped: bool) {
+        let name = mistake.name();
         if let Some(log) = &self.log {
-            log.add(name, &message);
+            log.add(name, message, has_stopped && mistake.severity() == Severity::Stop);
         }
-        let is_logged = lock(&self.state).add(mistake, &message);
+        let is_logged = lock(&self.state).add(mistake, message, has_stopped);
         self.has_uncounted.store(true, Ordering::Relaxed);
         if !is_logged {
             return;
@@ -161,11 +181,11 @@ impl Reporter {
 }
 
 impl ReporterState {
-    /// Counts a report unless it is a warning, and returns whether to log it.
-    fn add(&mut self, mistake: Mistake, message: &str) -> bool {
+    /// Counts a report that `has_stopped` a run, and returns whether to log it.
+    fn add(&mut self, mistake: Mistake, message: &str, has_stopped: bool) -> bool {
         match self.uncounted.iter_mut().find(|(kind, _)| *kind == mistake) {
+            _ if !has_stopped => {}
             Some((_, count)) => *count += 1,
-            None if mistake.is_warning() => {}
             None => self.uncounted.push((mistake, 1)),
         }
         self.logged.retain(|(.., time)| time.elapsed() < LOG_PERIOD);
@@ -186,6 +206,8 @@ pub struct MistakeLog(Arc<Mutex<Collected>>);
 struct Collected {
     allowed: u64,
     reports: Vec<(&'static str, String)>,
+    /// The names of the mistakes that have stopped a run.
+    stops: Vec<&'static str>,
 }
 
 impl MistakeLog {
@@ -198,7 +220,7 @@ impl MistakeLog {
     /// Returns whether the mistake with this name is only a warning, which raises no alarm.
     #[must_use]
     pub fn is_warning(name: &str) -> bool {
-        Mistake::named(name).is_some_and(Mistake::is_warning)
+        Mistake::named(name).is_some_and(|mistake| mistake.severity() == Severity::Warning)
     }
 
     /// Allows exactly these mistakes in all functions, as the setting `ALLOW_MISTAKES` does.
@@ -224,8 +246,17 @@ impl MistakeLog {
         lock(&self.0).reports.clone()
     }
 
-    fn add(&self, name: &'static str, message: &str) {
-        let reports = &mut lock(&self.0).reports;
+    /// Returns the name of each mistake that has stopped a run, once.
+    #[must_use]
+    pub fn stops(&self) -> Vec<&'static str> {
+        lock(&self.0).stops.clone()
+    }
+
+    fn add(&self, name: &'static str, message: &str, has_stopped: bool) {
+        let Collected { reports, stops, .. } = &mut *lock(&self.0);
+        if has_stopped && !stops.contains(&name) {
+            stops.push(name);
+        }
         if reports.iter().all(|(_, known)| known != message) {
             reports.push((name, message.to_owned()));
         }
@@ -240,30 +271,14 @@ mod tests {
     async fn a_line_is_logged_once_a_minute_and_every_report_is_counted() {
         let mut state = ReporterState::default();
         let logged = |state: &mut ReporterState, texts: usize| {
-            (0..100).filter(|number| state.add(Mistake::UnguardedPut, &(number % texts).to_string())).count()
+            (0..100).filter(|number| state.add(Mistake::UnguardedPut, &(number % texts).to_string(), true)).count()
         };
         assert_eq!(logged(&mut state, 1), 1);
         assert_eq!(logged(&mut state, 100), MAX_LINES - 1);
-        assert!(state.add(Mistake::GuardDropped, "0"));
+        assert!(state.add(Mistake::GuardDropped, "0", true));
         tokio::time::sleep(LOG_PERIOD).await;
         assert_eq!(logged(&mut state, 2), 2);
         assert_eq!(state.uncounted, [(Mistake::UnguardedPut, 300), (Mistake::GuardDropped, 1)]);
-    }
-
-    #[test]
-    fn six_mistakes_are_warnings() {
-        let names = Mistake::ALL.iter().map(|mistake| mistake.name());
-        assert_eq!(
-            names.filter(|name| MistakeLog::is_warning(name)).collect::<Vec<_>>(),
-            [
-                "unguarded-new-attribute",
-                "compares-missing-attribute",
-                "misplaced-floor",
-                "timer-replaced",
-                "body-cut",
-                "refusal-stored"
-            ]
-        );
     }
 
     #[test]

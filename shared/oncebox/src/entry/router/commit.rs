@@ -165,7 +165,7 @@ impl Commit {
 
     /// Sets the answer to a failed commit, such as one with a false condition. `ApiError::from(error)` is the default.
     ///
-    /// If the request is in progress, or DynamoDB is unavailable or silent, the client must not take the answer as final. The
+    /// If the request is in progress or stopped, or DynamoDB is unavailable or silent, the client must not take the answer as final. The
     /// default then stays, unless your answer has status 429, a status from 500, or the header `Retry-After`. For a request
     /// that a restore has lost, it stays unless your answer has status 410. If the outcome of a request without a key is
     /// unknown, it stays unless your answer has a status from 500 and no `Retry-After`.
@@ -236,7 +236,8 @@ impl Commit {
         let has_key = self.exchange.has_key();
         let can_write_twice = matches!(error, CommitError::OutcomeUnknown { .. }) && !has_key;
         let default = COMMIT_HAS_KEY.sync_scope(has_key, || ApiError::of_commit(&error));
-        let is_final = !matches!(error, CommitError::RequestInProgress) && !matches!(default.status(), 503 | 504);
+        let is_final = !matches!(error, CommitError::RequestInProgress | CommitError::Stopped(_))
+            && !matches!(default.status(), 503 | 504);
         let is_lost = matches!(error, CommitError::RequestLost);
         let is_true = |own: &Response| {
             let says_when = own.headers().contains_key(RETRY_AFTER);

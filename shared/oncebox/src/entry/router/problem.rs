@@ -175,9 +175,10 @@ impl ApiError {
                 "the request cannot be stored, so do not send it again; a value may be empty or too large, or it may \
                  change too many items",
             ),
-            CommitError::Invalid(_) | CommitError::Rejected(_) | CommitError::AlreadyCommitted { .. } => {
-                failed(500, Kind::Failed, failure_text())
-            }
+            CommitError::Invalid(_)
+            | CommitError::Rejected(_)
+            | CommitError::Stopped(_)
+            | CommitError::AlreadyCommitted { .. } => failed(500, Kind::Failed, failure_text()),
             CommitError::OutcomeUnknown { .. } => Self::of_unknown_outcome().because(error),
             CommitError::Unavailable(_) => failed(503, Kind::Unavailable, failure_text()),
         }
