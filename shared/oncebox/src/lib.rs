@@ -106,15 +106,13 @@
 //! }
 //! ```
 //!
-//! A write is guarded if the handler or closure that returns it has read the item into a plain struct, with its own `Reads` and
-//! without an index. It then commits only if what you read is unchanged. Otherwise your code runs again. The manual has the
-//! limits, in `docs/guarantees.md#guards-prevent-lost-updates`.
-//!
-//! If your code decides by an item that it does not write, declare its table as [`checked`](dynamodb::Table::checked). Otherwise, that
-//! item can change before the commit.
+//! A commit succeeds only if what your code has read is unchanged. Otherwise your code runs again. A read that no commit can
+//! check stops the commit, with an error that names the remedy. The checks of one item take turns, so read data that may be out of
+//! date, such as a price, through [`unchecked`](dynamodb::Table::unchecked).
 //!
 //! [`Table::list`] selects the items with one partition key as a [`List`](dynamodb::List). [`Reads::all`] reads all of them,
-//! and [`Reads::page`] reads one page, with a token for the next.
+//! and [`Reads::page`] reads one page, with a token for the next. To decide by a list, declare its table with
+//! [`guarded_by`](dynamodb::Table::guarded_by).
 //!
 //! # Act later
 //! [`Effects::schedule`] sets a timer that emits an event when it is [due](outbox::Due), and [`Effects::cancel`] deletes the

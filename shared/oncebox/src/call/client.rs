@@ -133,6 +133,10 @@ impl ClientCall {
     }
 
     /// Returns what the protocol needs, or the verdict of a call that can never be made.
+    pub(crate) fn has_then(&self) -> bool {
+        self.plan.has_then()
+    }
+
     pub(crate) fn into_parts(self) -> Result<(Plan, Target, impl CallSender), Verdict> {
         let not_json = || Verdict::Permanent("the input of the call cannot be written as JSON, such as NaN".to_owned());
         let function = self.function.ok_or_else(not_json)?;

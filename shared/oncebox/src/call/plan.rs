@@ -155,6 +155,10 @@ impl Plan {
         self.then = Arc::new(move |response, reads| Box::pin(then(response, reads)));
     }
 
+    pub(crate) fn has_then(&self) -> bool {
+        self.closures.then.is_some()
+    }
+
     pub(crate) fn set_timeout(&mut self, timeout: Duration) {
         self.timeout = timeout.max(MIN_TIMEOUT);
     }

@@ -207,6 +207,9 @@ impl Processor {
                 self.calls.check_none(reason, &self.committer, delivery).await?;
             }
         }
+        if let (Ok(work), Some(table)) = (&work, delivery.turn.checked_table()) {
+            work.report_read(&table);
+        }
         match self.too_old(delivery, self.raised_window) {
             Some(too_old) => Box::pin(self.refuse_old(work?, too_old, delivery)).await,
             None => Ok(work?),

@@ -19,6 +19,16 @@ pub enum Call {
     Client(ClientCall),
 }
 
+impl Call {
+    /// Returns whether effects follow the call.
+    pub(super) fn has_then(&self) -> bool {
+        match self {
+            Self::Http(call) => call.plan.has_then(),
+            Self::Client(call) => call.has_then(),
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Mode {
     Deliver,

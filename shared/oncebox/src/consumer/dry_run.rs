@@ -154,6 +154,9 @@ impl Processor {
 
         let run = delivery.turn.begin_run();
         let (work, _) = run.clone().watch(handler?.run(Reads::for_run(committer.database.clone(), run))).await;
+        if !work.as_ref().is_ok_and(Work::is_effects) {
+            delivery.turn.step_aside();
+        }
         let verdict = self.dry_run_work(work, delivery).await;
         match Stop::current() {
             Some(_) => Err(committer.with_stop(verdict.unwrap_or_else(|verdict| verdict), delivery).await),

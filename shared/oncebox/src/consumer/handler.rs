@@ -12,6 +12,7 @@ use crate::effect::error::{HandlerError, IntoHandlerError};
 use crate::effect::{Change, ConditionalEffect, Effects, Insert, Reads, Upsert, UpsertNext};
 use crate::engine::Delivery;
 use crate::event::{Malformed, Message, shape};
+use crate::telemetry::Mistake;
 #[cfg(feature = "http")]
 use {super::calls::Call, crate::call::ClientCall, crate::http::HttpCall};
 
@@ -206,6 +207,24 @@ impl Work {
             Self::InsteadOfCall(_) => true,
             #[cfg(feature = "http")]
             Self::Call(_) => false,
+        }
+    }
+
+    /// Reports that the handler has read a checked table, if this work writes later and cannot check that read.
+    pub(super) fn report_read(&self, table: &str) {
+        match self {
+            Self::Transaction(_) => {}
+            Self::Write(_) | Self::Change(_) => Mistake::UncheckedRead.report(format_args!(
+                "the handler reads from table {table:?}, but its effect on a single item cannot check that; take Reads, and \
+                 return Effects"
+            )),
+            #[cfg(feature = "http")]
+            Self::Call(call) if call.has_then() => Mistake::ReadBeforeCall.report(format_args!(
+                "the handler reads from table {table:?} and returns a call with .then(…), so two events can both call for what \
+                 they have read"
+            )),
+            #[cfg(feature = "http")]
+            Self::Call(_) | Self::InsteadOfCall(_) => {}
         }
     }
 }

@@ -224,22 +224,30 @@ fn is_table_name(text: &str) -> bool {
 }
 
 impl WriteError {
-    /// Returns the error of a write that has lost against other processes too often.
-    pub(crate) fn busy() -> Self {
-        let source =
-            "others keep writing the same item; see the metric Conflicts, and check that the handler does not \
-                      write it with a client of its own"
-                .into();
-        Self::Unavailable { code: "TransactionConflictException".to_owned(), source }
+    /// Returns the error of a write that has lost against other processes too often. `checked` is the table of the busy item, if
+    /// the commit has only read that.
+    pub(crate) fn busy(checked: Option<&str>) -> Self {
+        Self::conflict(match checked {
+            Some(table) => format!(
+                "others keep checking or writing an item of table {table:?} that this commit has only read, and checks take \
+                 turns; if the item may be out of date at the commit, read it through table.unchecked()"
+            ),
+            None => "others keep writing or checking an item that this commit writes; see the metric Conflicts, and check that \
+                     the handler does not write it with a client of its own"
+                .to_owned(),
+        })
     }
 
-    /// Returns the error of a route that depends on an item which it has read before `commit.run`, and which has changed since.
+    /// Returns the error of a commit that depends on an item which it cannot read again, and which has changed.
     pub(crate) fn read_too_early(table: &str) -> Self {
-        let source = format!(
-            "an item of table {table:?} has changed since it was read before commit.run; read it inside the closure, or, if \
-             the route does not write it and it may be out of date, through a table without .checked()"
-        );
-        Self::Unavailable { code: "TransactionConflictException".to_owned(), source: source.into() }
+        Self::conflict(format!(
+            "an item of table {table:?} has changed since it was read before the commit; read it inside the closure of \
+             commit.run or outbox.run, or, if it may be out of date at the commit, through table.unchecked()"
+        ))
+    }
+
+    fn conflict(cause: String) -> Self {
+        Self::Unavailable { code: "TransactionConflictException".to_owned(), source: cause.into() }
     }
 
     /// Returns whether DynamoDB has rejected a request because the table has other key attributes.

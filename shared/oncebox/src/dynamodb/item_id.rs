@@ -90,7 +90,7 @@ pub(super) fn table_of(action: &TransactWriteItem) -> Option<&str> {
 }
 
 /// Returns the name of a table that is given by its name or by its ARN.
-fn table_name(table: &str) -> &str {
+pub(super) fn table_name(table: &str) -> &str {
     table.rsplit_once('/').map_or(table, |(_, name)| name)
 }
 

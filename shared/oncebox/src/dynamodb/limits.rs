@@ -14,19 +14,11 @@ pub(super) const MAX_BYTES: usize = 4 * 1024 * 1024;
 pub(crate) const MAX_ITEM_BYTES: usize = 400 * 1024;
 
 /// Checks number and size of the actions, and returns which limit is exceeded and what to do.
-/// Checked tables have added `added_checks` of them.
-pub(crate) fn check_size(actions: &[TransactWriteItem], added_checks: usize) -> Result<(), String> {
+pub(crate) fn check_size(actions: &[TransactWriteItem]) -> Result<(), String> {
     let count = actions.len();
     if count > MAX_ACTIONS {
-        let checks = match added_checks {
-            0 => String::new(),
-            _ => format!(
-                "the checks of items that were only read from checked tables are {added_checks} of them, so read fewer \
-                 items, read those that decide nothing through a table without .checked(), or "
-            ),
-        };
         return Err(format!(
-            "{count} actions are more than the {MAX_ACTIONS} that DynamoDB allows in a transaction: {}; {checks}split \
+            "{count} actions are more than the {MAX_ACTIONS} that DynamoDB allows in a transaction: {}; split \
              the work into parts, each with a transaction of its own, as docs/how-to/large-jobs.md shows",
             count_by_table(actions)
         ));

@@ -7,7 +7,7 @@
 //! use oncebox::prelude::*;
 //!
 //! # #[derive(serde::Deserialize)] struct Line { cents: u64 }
-//! // `lines` is env.table("LINES_TABLE", ["order_id", "position"]).
+//! // `lines` is env.table("LINES_TABLE", ["order_id", "position"]).guarded_by(&orders, "changes").
 //! async fn close(id: &str, reads: Reads, lines: Table, orders: Table) -> Result<Effects, HandlerError> {
 //!     let found: Vec<Line> = reads.all(lines.list(id)).await?;
 //!     let total: u64 = found.iter().map(|line| line.cents).sum();
@@ -55,14 +55,13 @@ pub(crate) use planner::{
     ConditionalWrite, Coordinator, FIRST_WRITE, INBOX_ROW, LaterRounds, NotCommitted, PendingCommit, Place, Turn,
 };
 pub use retry::Database;
-pub(crate) use schema::Schema;
 pub(crate) use shared_reads::sharing_reads;
 pub(crate) use store::{DUE_AT, DUE_SHARD, PAGE_SIZE};
 pub use store::{Page, Query, Store};
 pub(crate) use structs::mismatch;
 pub use structs::{NotAnItem, to_item};
 pub(crate) use table::{
-    Action, Actions, INVALID_KEY, INVALID_TOKEN, Intent, Orderings, Review, TOKEN_REFUSAL, Written,
+    Action, Actions, INVALID_KEY, INVALID_TOKEN, Intent, ListCheck, Orderings, Review, TOKEN_REFUSAL, Written,
 };
 pub use table::{IntoAttribute, List, ListPage, Table, Write};
 #[doc(hidden)]

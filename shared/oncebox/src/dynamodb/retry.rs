@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::attempts::{Attempts, Backoff, FailedWrite, Limit, SentWrite};
-use super::guard::{note_request, read_log};
+use super::guard::{Run, note_request, read_log};
 use super::item_id::table_of;
 use super::layer::{Layer, Layered};
 use super::{Item, Store, StoreError, WriteError};
@@ -81,10 +81,11 @@ impl Database {
         Self { reporter: Arc::new(Reporter::with_log(log)), ..self }
     }
 
-    /// Runs `work`, and reports its mistakes as those of this database's function.
+    /// Runs `work` as a request or as a part of one, and reports its mistakes as those of this database's function.
     #[doc(hidden)]
     pub fn reporting<F: Future>(&self, work: F) -> impl Future<Output = F::Output> {
-        self.reporter.scope(Stop::scope(read_log::join(work))).inspect(|_| self.reporter.emit_metrics(|| self.now()))
+        let work = Run::current().unwrap_or_else(Run::of_request).enter(read_log::join(work));
+        self.reporter.scope(Stop::scope(work)).inspect(|_| self.reporter.emit_metrics(|| self.now()))
     }
 
     /// Returns this database with another store around its own.

@@ -88,6 +88,7 @@ pub use effects::{Effects, OnConditionFailed};
 pub use insert::Insert;
 pub(crate) use outgoing::{Outgoing, TimerChange, TimerKey};
 pub use reads::Reads;
+pub(crate) use reads::get_without_run;
 #[cfg(feature = "consumer")]
 pub use upsert::{Upsert, UpsertNext};
 

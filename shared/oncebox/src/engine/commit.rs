@@ -5,9 +5,11 @@ use aws_sdk_dynamodb::types::TransactWriteItem;
 use super::attempt::{Attempt, explain_failure, invalid_action, stale};
 use super::fingerprint::Fingerprint;
 use super::{Committer, Delivery, Verdict, unless_stopped};
+use crate::dynamodb::guard::Seen;
 use crate::dynamodb::{Address, FIRST_WRITE, INBOX_ROW, Intent, PendingCommit, WriteError};
 use crate::effect::{ConditionalEffect, Effects, OnConditionFailed};
 use crate::inbox::TransactionFailure;
+use crate::telemetry::Mistake;
 
 const NO_INBOX: &str = "the consumer has no inbox table; set INBOX_TABLE";
 
@@ -41,17 +43,16 @@ impl Committer {
         // Turn the handler's writes into actions.
         let seen = delivery.turn.end_run();
         let (writes, mut intents) = effects.actions.build(&seen).map_err(Verdict::Permanent)?;
-        // An added check has the meaning of one by hand.
-        effects.on_condition_failed.resize(writes.len(), OnConditionFailed::Rerun);
         for (intent, policy) in intents.iter_mut().zip(&effects.on_condition_failed) {
             intent.drops_event = *policy == OnConditionFailed::Stale;
         }
         let fingerprint = self.note_writes(&writes, &intents, &seen, &effects.outgoing, delivery);
 
-        // Add the inbox row and the emitted events, and make each write depend on what the handler has read.
-        let writes = || Ok((writes, Intent::added_checks(&intents)));
-        let (mut actions, rows) = self.build(Some(&key), fingerprint, writes, effects.outgoing, end_call, delivery)?;
-        Intent::add_guards(&mut intents, &mut actions, FIRST_WRITE);
+        // Add the inbox row and the emitted events, and make the commit depend on what the handler has read.
+        let (mut actions, rows) = self.build(Some(&key), fingerprint, || Ok(writes), effects.outgoing, end_call, delivery)?;
+        protect(&mut intents, &mut actions, FIRST_WRITE, &seen);
+        // An added check has the meaning of one by hand.
+        effects.on_condition_failed.resize(intents.len(), OnConditionFailed::Rerun);
         unless_stopped()?;
         #[cfg(feature = "fault-injection")]
         self.sabotage.before_commit(&mut actions, delivery.message).await;
@@ -79,14 +80,21 @@ impl Committer {
         delivery: &Delivery<'_>,
     ) -> Result<(), Verdict> {
         let seen = &delivery.turn.end_run();
-        let (writes, intents) = effects.actions.build(seen).map_err(Verdict::Permanent)?;
+        let (writes, mut intents) = effects.actions.build(seen).map_err(Verdict::Permanent)?;
         let mut fingerprint = self.note_writes(&writes, &intents, seen, &effects.outgoing, delivery);
         if let Some(effect) = item {
             self.note_item(effect, delivery);
             fingerprint = Some(Fingerprint::of_item(effect));
         }
         let key = self.inbox_key(delivery.event, delivery.now);
-        let writes = || Ok((writes, Intent::added_checks(&intents)));
-        self.build(key.as_ref(), fingerprint, writes, effects.outgoing, None, delivery).map(drop)
+        let (mut actions, _) = self.build(key.as_ref(), fingerprint, || Ok(writes), effects.outgoing, None, delivery)?;
+        protect(&mut intents, &mut actions, usize::from(key.is_some()), seen);
+        Ok(())
+    }
+}
+
+fn protect(intents: &mut Vec<Intent>, actions: &mut Vec<TransactWriteItem>, first: usize, seen: &Seen) {
+    if let Err(too_many) = Intent::protect(intents, actions, first, seen) {
+        Mistake::TooManyChecks.report(too_many);
     }
 }

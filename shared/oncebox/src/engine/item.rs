@@ -161,7 +161,7 @@ impl Committer {
 
         let fingerprint = outgoing.as_ref().map(|_| Fingerprint::of_item(effect));
         let outgoing = outgoing.unwrap_or_default();
-        let write = || Ok((vec![action(effect.write(self.writer(delivery))?)], 0));
+        let write = || Ok(vec![action(effect.write(self.writer(delivery))?)]);
         let (actions, rows) = match self.build(key.as_ref(), fingerprint, write, outgoing, None, delivery) {
             Ok(built) => built,
             Err(verdict) => return Attempt::Done(verdict),

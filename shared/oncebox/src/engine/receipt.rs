@@ -19,8 +19,7 @@ impl Committer {
         outgoing: &Outgoing,
         delivery: &Delivery<'_>,
     ) -> Option<Fingerprint> {
-        // A receipt must be the same with and without `checked`.
-        let writes = writes.get(..writes.len() - Intent::added_checks(intents))?;
+        let seen = &seen.in_receipt();
         if self.is_restored() {
             delivery.notes.note_items(writes, intents, seen);
         }

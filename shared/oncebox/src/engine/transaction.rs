@@ -26,13 +26,12 @@ pub(super) struct OutboxRows {
 
 impl Committer {
     /// Returns the actions of a transaction in this order: the inbox row if there is a `key`, the writes, the events and
-    /// timers, and `end_call`. `fingerprint` is `None` if a restore could lose nothing of it. `writes` also returns how many of
-    /// its actions are added checks.
+    /// timers, and `end_call`. `fingerprint` is `None` if a restore could lose nothing of it.
     pub(super) fn build(
         &self,
         key: Option<&InboxKey>,
         fingerprint: Option<Fingerprint>,
-        writes: impl FnOnce() -> Result<(Vec<TransactWriteItem>, usize), String>,
+        writes: impl FnOnce() -> Result<Vec<TransactWriteItem>, String>,
         mut outgoing: Outgoing,
         end_call: Option<&TransactWriteItem>,
         delivery: &Delivery<'_>,
@@ -40,13 +39,13 @@ impl Committer {
         let row = key.map(|key| self.inbox_put(key, fingerprint, &mut outgoing, delivery)).transpose()?;
         let (rows, puts) = self.outbox_rows(outgoing, delivery)?;
 
-        let (mut actions, added_checks) = writes().map_err(Verdict::Permanent)?;
+        let mut actions = writes().map_err(Verdict::Permanent)?;
         if let Some(row) = row {
             actions.insert(INBOX_ROW, row);
         }
         actions.extend(puts);
         actions.extend(end_call.cloned());
-        check_size(&actions, added_checks).map_err(Verdict::Permanent)?;
+        check_size(&actions).map_err(Verdict::Permanent)?;
         Ok((actions, rows))
     }
 

@@ -30,12 +30,11 @@ use serde::de::DeserializeOwned;
 
 use super::missing::Missing;
 use super::{Countdowns, Destination, Routes, Row, Transaction};
-use crate::dynamodb::guard::read_log::{self, Source};
-use crate::dynamodb::guard::{self, Seen, Sighting, View};
+use crate::dynamodb::guard::{self, Run, Seen, View};
 use crate::dynamodb::{
-    Address, CancelCode, Database, FailedWrite, Intent, Item, Review, StoreError, Table, WriteError, check_size,
+    Address, CancelCode, CancelReason, Database, FailedWrite, Intent, Item, ItemId, Review, StoreError, Table, WriteError, check_size,
 };
-use crate::effect::Outgoing;
+use crate::effect::{Outgoing, get_without_run};
 use crate::event::Emit;
 use crate::inbox::spans::Spans;
 use crate::inbox::{IdempotentRequest, InboxTable, RepeatedRequest};
@@ -90,8 +89,21 @@ pub(super) enum CommitOutcome {
     Committed(Committed),
     /// Nothing was written, because the inbox has a row with the key of the request.
     Repeated(RepeatedRequest),
-    /// Nothing was written, because guards of items in these tables are false.
-    Outdated(Vec<String>),
+    /// Nothing was written, because the guards of these reads are false.
+    Outdated(Vec<OutdatedRead>),
+}
+
+/// An item that is no longer as it was read.
+pub(super) struct OutdatedRead {
+    pub(super) table: String,
+    /// Whether the commit does not write the item.
+    pub(super) is_only_read: bool,
+}
+
+impl OutdatedRead {
+    fn of(intent: &Intent, action: &TransactWriteItem) -> Option<Self> {
+        Some(Self { table: Address::of(action)?.table.to_owned(), is_only_read: intent.is_added_check })
+    }
 }
 
 /// A transaction that is ready to be sent.
@@ -100,7 +112,6 @@ struct PreparedCommit<'a> {
     database: &'a Database,
     /// The business writes with their checks, then the events, then the timers, and last the inbox row of the request.
     actions: Vec<TransactWriteItem>,
-    business_writes: usize,
     /// The guards of the business writes, and what is needed to build those writes again.
     intents: Vec<Intent>,
     /// The new rows of the outbox. A timer that is already due has one too.
@@ -257,22 +268,26 @@ impl Outbox {
     }
 
     /// Reads an item with strong consistency, and returns `None` if it does not exist. If a transaction depends on the
-    /// item, read it in [`run`](Self::run) instead.
+    /// item, read it in [`run`](Self::run) instead, which decides again if the item changes.
     ///
-    /// This read guards no write. Even with a condition of your own, a put of the result erases the attributes that `T`
-    /// lacks, and can store a set as a list. Neither is reported then.
+    /// The next commit of the same request checks this read, and fails with [`CommitError::Unavailable`] if the item has changed. A
+    /// read through an [unchecked](Table::unchecked) table gets no check, and guards no write.
     ///
     /// # Errors
-    /// Returns [`StoreError`] if the key is invalid, the request failed, or the item does not fit `T`.
+    /// Returns [`StoreError`] if the key is invalid, the request failed, or the item does not fit `T`. Outside of a handler, a route
+    /// or `Env::producer`, no commit would learn of the read, so the table must be unchecked.
     pub async fn get_item<T: DeserializeOwned>(
         &self,
         table: &Table,
         key: impl serde::Serialize,
     ) -> Result<Option<T>, StoreError> {
-        let key = table.key_to_read(key)?;
-        let item = self.database.get(table.name(), key.clone()).await?;
-        read_log::note(table.name(), item.is_some().then_some(key), View::of::<T>(), Source::NoRun);
-        table.parse(item)
+        let read = table.sighting(key, View::of::<T>())?;
+        if read.is_checked && Run::current().is_none() && !Mistake::UncheckedRead.is_allowed_by(&self.database.reporter) {
+            let problem = "no commit can check a read outside of an event or a request; read the item in the closure of \
+                           outbox.run, or, if it may be out of date, through table.unchecked()";
+            return Err(StoreError::new("GetItem", table.name(), "request", problem));
+        }
+        table.parse(get_without_run(&self.database, read).await?)
     }
 
     /// Commits all of `transaction` or nothing. An empty transaction succeeds without a request.
@@ -286,26 +301,34 @@ impl Outbox {
         if transaction.is_empty() {
             return Ok(Committed { event_ids: Vec::new() });
         }
-        match self.database.reporting(self.commit_seen(transaction, &Seen::default())).await? {
+        let request = Run::before_commit();
+        let seen = request.seen_before(&Seen::default());
+        match self.database.reporting(self.commit_seen(transaction, seen, &request)).await? {
             CommitOutcome::Committed(committed) => Ok(committed),
             CommitOutcome::Repeated(repeated) => Err(repeated.into()),
-            CommitOutcome::Outdated(_) => Err(CommitError::Unavailable(WriteError::busy())),
+            CommitOutcome::Outdated(reads) => {
+                request.await_new_reads();
+                let table = reads.first().map_or("", |read| &read.table);
+                Err(CommitError::Unavailable(WriteError::read_too_early(table)))
+            }
         }
     }
 
-    /// Commits a transaction with guards for what was `seen`.
+    /// Commits a transaction with guards and checks for what was `seen`, which finishes those reads of the `request`.
     pub(super) async fn commit_seen(
         &self,
         transaction: Transaction,
-        seen: &Seen,
+        seen: Seen,
+        request: &Run,
     ) -> Result<CommitOutcome, CommitError> {
+        let seen = &seen.with_one_name();
         let mut commit = self.prepare(transaction, seen).map_err(CommitError::Invalid)?;
         let deadline = Deadline::after(self.database.now(), self.commit_timeout);
         if let Some(stop) = Stop::take() {
             return self.stopped(stop, commit.request.as_ref()).await;
         }
         if let Some(read) = commit.contradicting_read(seen) {
-            return Ok(CommitOutcome::Outdated(vec![read.table.clone()]));
+            return Ok(CommitOutcome::Outdated(vec![read]));
         }
 
         if let Err(unconfirmed) = self.send(&mut commit, deadline).await {
@@ -317,6 +340,7 @@ impl Outbox {
         }
 
         // The transaction is committed, so nothing below may fail the caller.
+        request.finish(seen, &commit.written());
         let PreparedCommit { rows, event_ids, countdowns, .. } = commit;
         self.publish(rows, Deadline::after(self.database.now(), DIRECT_TIME)).await;
         let end = Deadline::after(self.database.now(), self.commit_timeout);
@@ -346,7 +370,6 @@ impl Outbox {
 
         // The business writes come first, so that their positions in DynamoDB's response are the caller's.
         let (mut actions, mut intents) = actions.build(seen)?;
-        let business_writes = actions.len();
 
         let mut rows = Vec::with_capacity(events.len());
         for event in events {
@@ -368,10 +391,15 @@ impl Outbox {
             actions.push(self.restore_spans.marked(request.put(inbox, self.database.now())?));
         }
 
-        check_size(&actions, Intent::added_checks(&intents))?;
-        // Guards come last, because they get only the space that is left.
-        Intent::add_guards(&mut intents, &mut actions, 0);
-        Ok(PreparedCommit { database, actions, business_writes, intents, rows, event_ids, countdowns, request })
+        check_size(&actions)?;
+        // Checks and guards come last, because they get only the space that is left. A client can choose how many items its request
+        // reads, so too many checks are no stop, which would raise the alarm.
+        if let Err(too_many) = Intent::protect(&mut intents, &mut actions, 0, seen)
+            && !Mistake::TooManyChecks.is_allowed_by(&self.database.reporter)
+        {
+            return Err(format!("{too_many}. {}", Mistake::TooManyChecks.remedy()));
+        }
+        Ok(PreparedCommit { database, actions, intents, rows, event_ids, countdowns, request })
     }
 
     /// Sends a transaction until DynamoDB confirms or refuses it, or until the time is over.
@@ -401,7 +429,7 @@ impl Outbox {
     /// Returns what the caller may conclude from a transaction that DynamoDB has not confirmed.
     fn explain_failure(
         &self,
-        PreparedCommit { actions, intents, business_writes, event_ids, request, .. }: PreparedCommit<'_>,
+        PreparedCommit { actions, intents, event_ids, request, .. }: PreparedCommit<'_>,
         UnconfirmedCommit { error, is_in_doubt, has_false_guard }: UnconfirmedCommit,
     ) -> Result<CommitOutcome, CommitError> {
         // After a doubt, a later refusal does not replace the error `OutcomeUnknown`. Only a cancellation does.
@@ -430,15 +458,21 @@ impl Outbox {
         if has_false_guard {
             let failures = intents.iter().zip(&reasons).zip(&actions);
             let outdated = failures.filter(|((intent, reason), _)| intent.has_false_guard(reason));
-            let tables = outdated.filter_map(|(_, action)| Some(Address::of(action)?.table.to_owned()));
-            return Ok(CommitOutcome::Outdated(tables.collect()));
+            let reads = outdated.filter_map(|((intent, _), action)| OutdatedRead::of(intent, action));
+            return Ok(CommitOutcome::Outdated(reads.collect()));
+        }
+        let is_busy_check = |((intent, reason), _): &((&Intent, &CancelReason), _)| {
+            intent.is_added_check && reason.code == CancelCode::TransactionConflict
+        };
+        if let Some((_, check)) = intents.iter().zip(&reasons).zip(&actions).find(is_busy_check) {
+            return Err(CommitError::Unavailable(WriteError::busy(Address::of(check).map(|item| item.table))));
         }
         // A conflict or throttling hides whether the conditions were true.
         if reasons.is_empty() || reasons.iter().any(|reason| reason.code.is_temporary()) {
             return Err(CommitError::Unavailable(WriteError::Cancelled(reasons)));
         }
         match reasons.iter().position(|reason| reason.code == CancelCode::ConditionalCheckFailed) {
-            Some(index) if index < business_writes => {
+            Some(index) if index < intents.len() => {
                 let item = reasons.into_iter().nth(index).and_then(|reason| reason.item);
                 Err(CommitError::ConditionFailed { index, item })
             }
@@ -485,10 +519,17 @@ impl Outbox {
 
 impl PreparedCommit<'_> {
     /// Returns another read of the caller that has already shown that a guard is false.
-    fn contradicting_read<'a>(&self, seen: &'a Seen) -> Option<&'a Sighting> {
-        let writes = self.intents.iter().zip(&self.actions);
-        let mut guarded = writes.filter_map(|(intent, action)| intent.guard.as_ref().zip(Address::of(action)));
-        guarded.find_map(|(guard, item)| seen.read_against(item, guard))
+    fn contradicting_read(&self, seen: &Seen) -> Option<OutdatedRead> {
+        self.intents.iter().zip(&self.actions).find_map(|(intent, action)| {
+            seen.read_against(Address::of(action)?, intent.guard.as_ref()?)?;
+            OutdatedRead::of(intent, action)
+        })
+    }
+
+    /// Returns the items that it changes and that can have been read.
+    fn written(&self) -> Vec<ItemId> {
+        let writes = self.intents.iter().zip(&self.actions).filter(|(_, action)| action.condition_check.is_none());
+        writes.filter_map(|(intent, _)| intent.item.clone()).collect()
     }
 
     /// Sends the actions with a new token, and retries them with that token after conflicts, throttling and lost responses.

@@ -61,7 +61,7 @@ impl Outbox {
         let event_id = event.id.get_or_insert_with(|| self.database.new_id().to_string()).clone();
         let row = Row { created_at: now.as_millisecond(), ..self.checked_row(event, event_id.clone(), time)? };
         // With a long key, the outbox row is the larger of the two.
-        check_size(&[row.put(&self.table)?], 0)?;
+        check_size(&[row.put(&self.table)?])?;
         let due_at = time.as_millisecond() + i64::from(time.subsec_nanosecond() % 1_000_000 > 0);
         let put = Put::builder().table_name(table).set_item(Some(key.row(&row, &event_id, due_at))).build();
         let put = put.map_err(|error| error.to_string())?;

@@ -169,7 +169,7 @@ impl Firing<'_> {
         let sent = async {
             let put = event.put(&self.settings.table.name).map_err(not_built)?;
             let actions = [Scheduling::of(row).delete(self.table)?, put];
-            check_size(&actions, 0)
+            check_size(&actions)
                 .map_err(|problem| WriteError::Rejected { code: "size".into(), source: problem.into() })?;
             crate::fault::point("timer-before-fire");
             self.database.transact(&actions, deadline).await

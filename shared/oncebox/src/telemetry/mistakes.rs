@@ -27,7 +27,7 @@ macro_rules! mistakes {
             }
 
             /// Returns what to write instead.
-            pub(super) fn remedy(self) -> &'static str {
+            pub(crate) fn remedy(self) -> &'static str {
                 match self {
                     $(Self::$variant => $remedy,)*
                 }
@@ -48,12 +48,25 @@ pub(super) enum Severity {
 }
 
 mistakes! {
-    // Reads and writes.
+    // Reads.
+    UncheckedRead = "unchecked-read", Stop,
+        "If the data may be out of date at the commit, read it through table.unchecked().";
+    ReadBeforeCall = "read-before-call", Stop,
+        "Decide first, then call: commit the decision with an event, and let the handler of that event make the call, as \
+         docs/how-to/http-calls.md#decide-first-then-call shows. Only if the data decides nothing, such as an address, read it \
+         through table.unchecked().";
+    TooManyChecks = "too-many-checks", Stop,
+        "Read fewer items, or read those that may be out of date at the commit through table.unchecked().";
+    ParentNotRaised = "parent-not-raised", Stop,
+        "In the same commit, add 1 to the number that guarded_by names, as in .apply(parents.item(key).add(\"changes\", 1)).";
+
+    // Writes.
     GuardDropped = "guard-dropped", Alarm,
         "Read the item into a struct with fewer fields, write less in one transaction, and use one Table for the read and \
          the write. Give a put that creates an item the condition attribute_not_exists.";
     GuardKeepsFailing = "guard-keeps-failing", Warning,
-        "Read the item into a struct without these fields, and write it with an update instead of a put.";
+        "Read the item into a struct without these fields, and write it with an update instead of a put. If the code only \
+         reads the item, and it may be out of date at the commit, read it through table.unchecked().";
     UnguardedPut = "unguarded-put", Alarm,
         "Read the whole item by its key with the Reads that belongs to this commit. If the new values do not depend on the \
          earlier read, you can instead change only those with table.item(key).";

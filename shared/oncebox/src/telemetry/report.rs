@@ -51,9 +51,8 @@ impl Mistake {
         }
     }
 
-    /// Returns whether the current function allows this mistake.
-    pub(crate) fn is_allowed(self) -> bool {
-        Reporter::current().allows(self)
+    pub(crate) fn is_allowed_by(self, reporter: &Reporter) -> bool {
+        reporter.allows(self)
     }
 
     /// Returns why a list of names cannot be allowed, if it has an unknown one.

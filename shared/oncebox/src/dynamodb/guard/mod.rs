@@ -4,12 +4,13 @@
 //! of such an item gets a [`Guard`]: the condition that these attributes are unchanged. If a guard is false, the handler runs
 //! again. A guard is part of the write's condition, so it needs no attribute, no permission and no write unit.
 //!
-//! An item that is only read has no action, and so no guard. If its table is checked, `table::checks` adds that action.
+//! An item that is only read has no action, and so no guard. Unless it was read `unchecked`, `table::checks` adds that action.
 //!
 //! DynamoDB reports one failure for each action, whichever part of its condition was false. A guarded action therefore asks
 //! for the current item, and [`Guard::holds`] tells a false guard from a false condition of the user.
 
 mod condition;
+mod current;
 pub(crate) mod read_log;
 mod run;
 mod seen;
@@ -18,7 +19,7 @@ mod view;
 mod watch;
 
 pub(crate) use condition::{Guard, updated_names};
-pub(crate) use run::{Copies, ItemCopy, KeyNames, Run, SameItemReads, Sources};
+pub(crate) use run::{Copies, ItemCopy, Run, SameItemReads, Sources};
 pub(crate) use seen::{Seen, Sighting};
 pub(crate) use view::View;
 pub(crate) use watch::note_request;

@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use super::View;
+use super::{Run, View};
 use crate::dynamodb::Item;
 use crate::dynamodb::item_id::Address;
 use crate::sync::lock;
@@ -31,6 +31,13 @@ pub(crate) enum Source {
     Run,
     Index,
     NoRun,
+}
+
+impl Source {
+    /// Returns the source of a read by a key, or of a list of the table.
+    pub(crate) fn of(run: Option<&Run>) -> Self {
+        if run.is_some() { Self::Run } else { Self::NoRun }
+    }
 }
 
 /// Gives `work` a log of its own.

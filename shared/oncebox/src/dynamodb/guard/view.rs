@@ -15,6 +15,9 @@ pub(crate) enum View {
 }
 
 impl View {
+    /// Only whether the item exists.
+    pub(crate) const EXISTENCE: Self = Self::Fields("", &[]);
+
     pub(crate) fn of<T: DeserializeOwned>() -> Self {
         T::deserialize(Question).err().unwrap_or(Self::All)
     }
@@ -38,7 +41,7 @@ impl<'de> Deserializer<'de> for Question {
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, View> {
-        Err(View::Fields("", &[]))
+        Err(View::EXISTENCE)
     }
 
     fn deserialize_struct<V: Visitor<'de>>(

@@ -25,7 +25,7 @@ struct OpenRead<'a>(&'a Mutex<RunState>);
 impl Run {
     /// Runs the handler of this run, and also returns what it has used.
     pub(crate) async fn watch<F: Future>(self, handler: F) -> (F::Output, Sources) {
-        let mut handler = pin!(WATCH.scope(Some(self.clone()), handler));
+        let mut handler = pin!(WATCH.scope(Some(self.clone()), self.clone().enter(handler)));
         poll_fn(|context| {
             let poll = handler.as_mut().poll(context);
             let mut state = lock(&self.0);

@@ -79,6 +79,8 @@ pub(crate) struct Turn<'a> {
 #[derive(Default)]
 struct TurnState {
     run: Option<Run>,
+    /// The first checked table that the last run has read, if it has stepped aside.
+    checked_table: Option<String>,
     began: Tick,
     /// What the last run has used.
     sources: Sources,
@@ -230,6 +232,7 @@ impl Turn<'_> {
     /// Begins a run of the handler.
     pub(crate) fn begin_run(&self) -> Run {
         let mut state = lock(&self.state);
+        state.checked_table = None;
         state.began = lock(&self.coordinator.state).planner.tick;
         let run = Run::new(std::mem::take(&mut state.copies), self.coordinator.reads.clone());
         state.run.replace(run.clone()).as_ref().map(Run::end);
@@ -286,8 +289,14 @@ impl Turn<'_> {
 
     /// Lets other events have its items, because it has no effects to commit for now.
     pub(crate) fn step_aside(&self) {
-        self.end_run();
+        let checked_table = self.end_run().checked_table().map(str::to_owned);
+        lock(&self.state).checked_table = checked_table;
         self.coordinator.tell(|planner| planner.step_aside(self.id));
+    }
+
+    /// Returns the first checked table that was read by a run that has stepped aside, and whose reads no commit checks.
+    pub(crate) fn checked_table(&self) -> Option<String> {
+        lock(&self.state).checked_table.clone()
     }
 
     /// Returns whether the event's last commit lost against others, so that its failure is no sign of an outage.

@@ -152,7 +152,10 @@ impl Planner {
     fn give_up(&mut self, id: Id, pace: &Pace, now: Instant) {
         self.release(id);
         match self.members.get_mut(&id).and_then(|member| member.commit.take()) {
-            Some(commit) => self.finish(id, &commit, Err(WriteError::busy()), pace, now),
+            Some(commit) => {
+                let is_busy = |lane| pace.is_busy(&[lane], now) || self.lanes.get(lane).busy_since.is_some();
+                self.finish(id, &commit, Err(WriteError::busy(commit.checked_table(is_busy))), pace, now);
+            }
             // It has only had a run that was forgotten, and still needs one that counts.
             None => self.run_again(id),
         }

@@ -61,11 +61,13 @@ impl Counters {
             id: item_id,
             item: Some(item),
             view: View::All,
-            is_filter: false,
+            number: None,
+            is_received: true,
+            is_in_receipt: true,
             is_checked: false,
             checked_table: None,
         };
-        self.submit(id, write, Seen { sightings: vec![sighting], queried: Vec::new() }, Duration::from_secs(60));
+        self.submit(id, write, Seen { sightings: vec![sighting], ..Seen::default() }, Duration::from_secs(60));
     }
 
     fn submit(&mut self, id: Id, write: Write, seen: Seen, time: Duration) {

@@ -3,15 +3,16 @@ use std::sync::Arc;
 
 use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 
-use super::checks;
 use super::comparison::Condition;
 use super::intent::{Intent, Typed};
 use super::ordering::{Ordering, Orderings, Written};
+use super::parent::check_raises;
 use super::traps::{check_attribute_name, check_floors, check_put, check_type};
 use super::write::{Edit, Operation, Parts, Write};
 use crate::dynamodb::Item;
 use crate::dynamodb::guard::{Seen, updated_names};
 use crate::dynamodb::item_id::Address;
+use crate::dynamodb::limits::MAX_ACTIONS;
 use crate::dynamodb::schema::Schema;
 use crate::dynamodb::tokens::{is_keyword, tokens};
 
@@ -36,17 +37,20 @@ impl Actions {
     }
 
     /// Returns the SDK's actions and what is known about each, or the first mistake, without payload. `seen` is what the
-    /// handler has read. The checks of its checked tables come last. [`Intent::add_guards`] completes the actions, when the size
-    /// of the transaction is known.
+    /// handler has read. [`Intent::protect`] completes the actions, when the size of the transaction is known.
     pub(crate) fn build(self, seen: &Seen) -> Result<(Vec<TransactWriteItem>, Vec<Intent>), String> {
-        self.check_items_differ()?;
-        let (own, checks) = (self.0.len(), checks::of_reads(seen, self.0.iter().filter_map(Action::address)));
+        // The caller refuses too many actions. Comparing each with all others and with all reads would only delay that.
+        let (fits, nothing) = (self.0.len() <= MAX_ACTIONS, Seen::default());
+        if fits {
+            self.check_items_differ()?;
+            check_raises(&self.0, seen);
+        }
+
         // Actions are large, and `collect` would move each several times. The spare place is for the inbox row.
-        let places = own + checks.len() + 1;
+        let places = self.0.len() + 1;
         let mut built = (Vec::with_capacity(places), Vec::with_capacity(places));
-        for (position, action) in self.0.into_iter().chain(checks.into_iter().map(Action::Typed)).enumerate() {
-            let (action, mut intent) = action.build(seen)?;
-            intent.is_added_check = position >= own;
+        for action in self.0 {
+            let (action, intent) = action.build(if fits { seen } else { &nothing })?;
             built.0.push(*action);
             built.1.push(intent);
         }
@@ -73,7 +77,7 @@ impl Actions {
 }
 
 impl Action {
-    fn build(self, seen: &Seen) -> Result<(Box<TransactWriteItem>, Intent), String> {
+    pub(super) fn build(self, seen: &Seen) -> Result<(Box<TransactWriteItem>, Intent), String> {
         match self {
             Self::Sdk(mut action) => {
                 let intent = sdk_intent(&action, seen).unwrap_or_default();
@@ -86,7 +90,7 @@ impl Action {
         }
     }
 
-    fn address(&self) -> Option<Address<'_>> {
+    pub(super) fn address(&self) -> Option<Address<'_>> {
         match self {
             Self::Typed(write) => Some(write.parts.as_ref().ok()?.address(&write.table)),
             Self::Sdk(action) => Address::of(action),

@@ -40,7 +40,7 @@ pub(crate) struct Intent {
     /// Whether the action sets or cancels a timer, which replaces every earlier change.
     pub(super) is_timer: bool,
     /// Whether a checked table has added the action.
-    pub(super) is_added_check: bool,
+    pub(crate) is_added_check: bool,
 }
 
 /// The write of a [`Table`](super::Table).
@@ -85,11 +85,6 @@ impl Intent {
         Self { item: Some(item), is_timer: true, ..Self::default() }
     }
 
-    /// Returns how many of the last actions are the checks of checked tables.
-    pub(crate) fn added_checks(intents: &[Self]) -> usize {
-        intents.iter().filter(|intent| intent.is_added_check).count()
-    }
-
     pub(crate) fn can_fold(&self) -> bool {
         self.is_timer || self.typed.as_ref().is_some_and(Typed::can_fold)
     }
@@ -132,7 +127,7 @@ impl Intent {
 
     /// Adds the guards to the user's actions, which begin at position `first`, and reports those that are missing. Of a guard
     /// that does not fit, the part for the attributes that the action changes may fit.
-    pub(crate) fn add_guards(intents: &mut [Self], actions: &mut [TransactWriteItem], first: usize) {
+    pub(super) fn add_guards(intents: &mut [Self], actions: &mut [TransactWriteItem], first: usize) {
         if intents.iter().all(|intent| intent.guard.is_none() && !intent.lacks_guard) {
             return;
         }

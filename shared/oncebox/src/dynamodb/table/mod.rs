@@ -16,6 +16,7 @@ mod key_range;
 mod list;
 mod ordering;
 mod page_size;
+mod parent;
 #[expect(clippy::module_inception, reason = "the table itself")]
 mod table;
 mod traps;
@@ -26,7 +27,7 @@ pub(crate) use actions::{Action, Actions};
 pub(crate) use fold::Fold;
 pub(crate) use intent::{Intent, Review, Typed};
 pub(crate) use key::INVALID_KEY;
-pub(crate) use list::{INVALID_TOKEN, TOKEN_REFUSAL};
+pub(crate) use list::{INVALID_TOKEN, ListCheck, TOKEN_REFUSAL};
 pub use list::{List, ListPage};
 pub(crate) use ordering::{Orderings, Written};
 pub use table::Table;

@@ -1,12 +1,12 @@
 use std::sync::Arc;
 
 use aws_sdk_dynamodb::types::AttributeValue;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::key::INVALID_KEY;
 use super::value::{self, IntoAttribute};
 use super::write::{Operation, Write};
+use crate::dynamodb::guard::{Sighting, View};
 use crate::dynamodb::schema::Schema;
 use crate::dynamodb::{Item, StoreError};
 
@@ -49,7 +49,8 @@ impl Table {
             partition_key: keys.next().unwrap_or_default(),
             sort_key: keys.next(),
             folds: false,
-            is_checked: false,
+            is_checked: true,
+            parent: None,
         }))
     }
 
@@ -63,49 +64,42 @@ impl Table {
         self
     }
 
-    /// Lets a commit check each item that its code has read from this table with
-    /// [`get_item`](crate::effect::Reads::get_item), and does not write. If a field that the code has read has changed since, or
-    /// the item was created or deleted, nothing is written, and the code runs again.
+    /// Returns a handle for reads that may be out of date at the commit, such as those of a price list or a session.
     ///
-    /// Commits are serializable if all code that changes their items reads only with `get_item`, into plain structs, and through
-    /// checked tables. This applies to handlers, and to the closures of `.then`, `commit.run` and `outbox.run`, each with the
-    /// `Reads` that it receives. It is a property of this value, and not of the table in DynamoDB, so call it in every function
-    /// that decides by the table's items.
+    /// By default, a commit checks each item that its code has read and does not write. If a field that the code has read has
+    /// changed since, or the item was created or deleted, nothing is written, and the code runs again. A read that no commit can
+    /// check stops the commit, such as that of an index, or of a list without [`guarded_by`](Self::guarded_by).
     ///
-    /// The function needs `dynamodb:ConditionCheckItem`. Each check is one of a transaction's 100 actions, and costs as much as a
-    /// write. The checks of one item take turns, so read an item that many events need, such as a price list, through a `Table`
-    /// without this.
+    /// A check needs `dynamodb:ConditionCheckItem`, is one of a transaction's 100 actions, and costs as much as a write. The checks
+    /// of one item take turns, and can make other programs' writes of it fail with `TransactionConflictException`.
     ///
-    /// [`leaving_at_least`](Write::leaving_at_least) does not replace the guard of a number that was read through this table.
-    /// Lists, reads before a call, and code that commits nothing are not checked. `docs/guarantees.md` has all limits.
+    /// Reads through this handle get no check and no stop. An item that is read by its key or listed, and then written, is still
+    /// guarded, except for a number that [`leaving_at_least`](Write::leaving_at_least) bounds.
     ///
     /// # Examples
     /// ```
     /// use oncebox::prelude::*;
     ///
     /// #[derive(Default, serde::Deserialize)]
-    /// #[serde(default)]
-    /// struct Invoice {
-    ///     is_paid: bool,
+    /// struct Price {
+    ///     cents: u64,
     /// }
     ///
-    /// async fn suspend(reads: Reads, invoices: Table, accounts: Table) -> Result<Effects, HandlerError> {
-    ///     // If the invoice is paid between this read and the commit, the handler runs again.
-    ///     let invoice: Invoice = reads.get_item(&invoices, "i-1").await?.unwrap_or_default();
-    ///     if invoice.is_paid {
-    ///         return Ok(Effects::new());
-    ///     }
-    ///     Ok(Effects::new().apply(accounts.item("a-1").set("is_suspended", true)))
-    /// }
-    ///
-    /// fn invoices(env: &Env) -> Table {
-    ///     env.table("INVOICES_TABLE", ["id"]).checked()
+    /// async fn order(reads: Reads, prices: Table, orders: Table) -> Result<Effects, HandlerError> {
+    ///     // An order may get the price of a moment ago.
+    ///     let price: Price = reads.get_item(&prices.unchecked(), "tea").await?.unwrap_or_default();
+    ///     Ok(Effects::new().apply(orders.item("o-1").set("cents", price.cents)))
     /// }
     /// ```
     #[must_use]
-    pub fn checked(mut self) -> Self {
-        Arc::make_mut(&mut self.0).is_checked = true;
-        self
+    pub fn unchecked(&self) -> Self {
+        Self(Arc::new(Schema { is_checked: false, ..Schema::clone(&self.0) }))
+    }
+
+    /// Returns a handle whose reads hold at the commit, which is the default and the inverse of [`unchecked`](Self::unchecked).
+    #[must_use]
+    pub fn checked(&self) -> Self {
+        Self(Arc::new(Schema { is_checked: true, ..Schema::clone(&self.0) }))
     }
 
     /// Returns the name, for the SDK's own actions.
@@ -148,14 +142,10 @@ impl Table {
         self.put(value).if_absent()
     }
 
-    /// Returns what the check of an item needs, if the table is [`checked`](Self::checked).
-    pub(crate) fn schema_if_checked(&self) -> Option<Arc<Schema>> {
-        self.0.is_checked.then(|| Arc::clone(&self.0))
-    }
-
-    /// Converts the key of a read.
-    pub(crate) fn key_to_read(&self, key: impl Serialize) -> Result<Item, StoreError> {
-        self.0.key(key).map_err(|problem| StoreError::new("GetItem", self.name(), INVALID_KEY, problem))
+    /// Returns what is known about a read before its item has arrived.
+    pub(crate) fn sighting<M>(&self, key: impl IntoAttribute<M>, view: View) -> Result<Sighting, StoreError> {
+        let key = self.0.key(key).map_err(|problem| StoreError::new("GetItem", self.name(), INVALID_KEY, problem))?;
+        Ok(Sighting::new(&self.0, key, None, view))
     }
 
     /// Converts the result of a read.

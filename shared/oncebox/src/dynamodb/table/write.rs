@@ -92,9 +92,8 @@ impl Write {
     /// Requires that the number of the last [`add`](Self::add) or [`subtract`](Self::subtract) is at least `floor` after
     /// the write.
     ///
-    /// The floor replaces the guard of that number. Leave it out if the handler decides anything else by the value that it has
-    /// read, such as whether it has sold the last one. A number that was read through a [checked](super::Table::checked) table
-    /// keeps its guard.
+    /// If the number was read through an [unchecked](super::Table::unchecked) table, the floor replaces its guard, so that others
+    /// can change it meanwhile. Then decide nothing else by the value that you have read.
     pub fn leaving_at_least<M>(self, floor: impl IntoAttribute<M>) -> Self {
         self.change(|_, parts| {
             let new = amount(floor).map_err(|problem| format!("the floor {problem}"))?;

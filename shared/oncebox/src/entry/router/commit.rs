@@ -81,8 +81,8 @@ impl Commit {
     /// Calls `decide`, and commits the transaction and the response that it returns. A repeated request gets the first
     /// response, with the header `Idempotent-Replayed: true`, also if `decide` now refuses it, except with status 401.
     ///
-    /// If an item has changed that `decide` has read and writes, or has read from a [checked](crate::dynamodb::Table::checked)
-    /// table, a clone of `decide` runs again. It must therefore have no effect of its own. A request can commit once. Nothing is committed with a response of status 500, which is what axum makes
+    /// If an item has changed that `decide` has read, a clone of `decide` runs again. It must therefore have no effect of its own.
+    /// A request can commit once. Nothing is committed with a response of status 500, which is what axum makes
     /// of an invalid header or body.
     ///
     /// The size of the response is checked before the commit. A layer that compresses the response runs later, so the

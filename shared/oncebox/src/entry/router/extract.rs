@@ -88,11 +88,9 @@ impl<S: Sync> FromRequestParts<S> for Caller {
 }
 
 /// For routes that only read. What a commit depends on is read inside of [`Commit::run`](crate::Commit::run), which can decide
-/// again. If a route writes an item that it has read earlier, and the item has changed, the client gets status 503. So it does
-/// if the route does not write the item, but has read it from a [checked](crate::dynamodb::Table::checked) table.
-///
-/// With GET and other safe methods, reads are remembered only once the route has extracted `Commit`. What a layer or an earlier
-/// extractor has read before is not guarded.
+/// again. If an item that the request has read earlier has changed, the client gets status 503. Through an
+/// [unchecked](crate::dynamodb::Table::unchecked) table, that holds only for an item that the commit writes. With GET and other safe
+/// methods, such a read counts only after the route has extracted `Commit`.
 impl<S: Sync> FromRequestParts<S> for Reads {
     type Rejection = ApiError;
 

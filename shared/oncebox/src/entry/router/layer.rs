@@ -108,7 +108,7 @@ pub(super) struct Exchange {
     pub(super) identity: Mutex<Option<String>>,
     pub(super) sender: Mutex<Peer>,
     pub(super) progress: Mutex<RequestProgress>,
-    /// What the extractor `Reads` has returned.
+    /// What the request has read outside of the closure of a commit.
     pub(super) reads: Run,
     /// The first response, while the request passes the middleware a second time to fetch it from `Commit`.
     pub(super) first: Mutex<Option<Response>>,
@@ -198,7 +198,10 @@ async fn respond(api: Arc<Api>, request: Request, next: Next) -> Response {
     let key = key.filter(|_| api.can_commit());
     let (whole, body) = if key.is_some() { buffer(body).await } else { (None, body) };
     // A route that only reads can read a whole table, which is too much to remember. With GET, only `Commit` shows that it writes.
-    let reads = if parts.method.is_safe() || !api.can_commit() { Run::not_begun() } else { Run::default() };
+    let reads = Run::of_request();
+    if api.can_commit() && !parts.method.is_safe() {
+        reads.begin();
+    }
     let exchange = Arc::new(Exchange {
         api,
         method: parts.method.clone(),
@@ -216,7 +219,8 @@ async fn respond(api: Arc<Api>, request: Request, next: Next) -> Response {
     let copy = whole.map(|body| (next.clone(), Request::from_parts(parts.clone(), Body::from(body))));
 
     // A route can also panic because of what the first request has written.
-    let answer = AssertUnwindSafe(next.run(Request::from_parts(parts, body))).catch_unwind().await;
+    let route = exchange.reads.clone().enter(next.run(Request::from_parts(parts, body)));
+    let answer = AssertUnwindSafe(route).catch_unwind().await;
     exchange.reads.end();
     let status = answer.as_ref().map_or(StatusCode::INTERNAL_SERVER_ERROR, Response::status);
     let Some(first) = exchange.find_first(status).await else {

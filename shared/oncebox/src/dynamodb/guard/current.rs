@@ -1,0 +1,113 @@
+//! Gives every read of a checked table to a run, whichever `Reads` has made it.
+//!
+//! The *current* run is that of the handler or closure that is being polled. Outside of those, it is the run of the request, which
+//! collects the reads for its next commit. That commit cannot repeat them, so it fails if one is outdated.
+
+use std::collections::HashSet;
+
+use super::run::{OpenRun, RunState};
+use super::{Run, Seen, Sighting};
+use crate::dynamodb::item_id::ItemId;
+use crate::dynamodb::limits::MAX_ACTIONS;
+use crate::sync::lock;
+
+/// How many finished reads of a request keep their guards.
+const MAX_FINISHED: usize = 1000;
+
+tokio::task_local! {
+    static CURRENT: Run;
+}
+
+impl Run {
+    /// Creates the run of a request. Until it [begins](Self::begin), it remembers only what it gets as [`foreign`](Self::foreign).
+    pub(crate) fn of_request() -> Self {
+        Self::with(RunState { is_of_request: true, is_waiting: true, ..RunState::open() })
+    }
+
+    pub(crate) fn current() -> Option<Self> {
+        CURRENT.try_with(Self::clone).ok()
+    }
+
+    /// Returns the run with the reads before a producer's commit. Those of a handler or closure belong to its own commit.
+    pub(crate) fn before_commit() -> Self {
+        Self::current().filter(Self::is_of_request).unwrap_or_default()
+    }
+
+    /// Makes this the current run while `work` is polled.
+    pub(crate) fn enter<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
+        CURRENT.scope(self, work)
+    }
+
+    /// Returns the run for which a `Reads` of this one reads now, if that remembers all reads. A request's `Reads` reads for the
+    /// closure that uses it, because that can repeat the read.
+    pub(crate) fn reader(&self) -> Option<Self> {
+        let run = if self.is_of_request() { Self::current() } else { None };
+        Some(run.unwrap_or_else(|| self.clone())).filter(Self::is_open)
+    }
+
+    fn is_of_request(&self) -> bool {
+        lock(&self.0).is_of_request
+    }
+
+    /// Lets it remember all reads from now on.
+    #[cfg(feature = "router")]
+    pub(crate) fn begin(&self) {
+        lock(&self.0).is_waiting = false;
+    }
+
+    /// Remembers an item that was read from a checked table without a `Reads` of this run.
+    pub(crate) fn foreign(&self, sighting: Sighting) {
+        let Some(open) = &mut lock(&self.0).open else { return };
+        open.forget_replaced(&sighting.id);
+
+        // Code that commits nothing can read any number of items, any number of times. One item more than fits into a transaction
+        // refuses a commit, and so do two different versions of one.
+        let waiting = || open.seen.sightings.iter().filter(|other| other.checked_table.is_some());
+        let same = Vec::from_iter(waiting().filter(|other| (&other.id, other.view) == (&sighting.id, sighting.view)));
+        let is_news = same.len() < 2 && same.iter().all(|other| other.item != sighting.item);
+        if is_news && HashSet::<_>::from_iter(waiting().map(|other| &other.id)).len() <= MAX_ACTIONS {
+            open.seen.sightings.push(Sighting { is_in_receipt: false, ..sighting });
+        }
+    }
+
+    /// Returns the reads of a request that count for a commit, beside those that its closure has made itself.
+    pub(crate) fn seen_before(&self, own: &Seen) -> Seen {
+        let Some(open) = &mut lock(&self.0).open else { return Seen::default() };
+        own.sightings.iter().for_each(|sighting| open.forget_replaced(&sighting.id));
+        open.seen.clone()
+    }
+
+    /// Lets a request read its items again after one of them has failed a commit. Until it does, its next commit fails too.
+    pub(crate) fn await_new_reads(&self) {
+        if let Some(open) = &mut lock(&self.0).open {
+            open.replaceable = open.seen.sightings.len();
+        }
+    }
+
+    /// Finishes the reads that a commit has `covered`, so that later commits do not check them. An item that it has not `written`
+    /// keeps its guard, because a later commit can still write what was computed from it.
+    pub(crate) fn finish(&self, covered: &Seen, written: &[ItemId]) {
+        let Some(OpenRun { seen, replaceable, .. }) = &mut lock(&self.0).open else { return };
+        let is_covered = |sighting: &Sighting| covered.sightings.iter().any(|other| other.id == sighting.id);
+        let (waiting, mut finished): (Vec<_>, Vec<_>) = std::mem::take(&mut seen.sightings)
+            .into_iter()
+            .filter(|sighting| !written.contains(&sighting.id))
+            .partition(|sighting| sighting.checked_table.is_some() && !is_covered(sighting));
+
+        // A job can commit any number of times.
+        finished.drain(..finished.len().saturating_sub(MAX_FINISHED));
+        finished.iter_mut().for_each(|sighting| sighting.checked_table = None);
+        *replaceable = finished.len();
+        finished.extend(waiting);
+        (seen.sightings, seen.queried) = (finished, Vec::new());
+    }
+}
+
+impl OpenRun {
+    /// Forgets the reads of an item that a new one replaces.
+    pub(super) fn forget_replaced(&mut self, item: &ItemId) {
+        let (sightings, replaceable) = (&mut self.seen.sightings, self.replaceable);
+        let range = ..replaceable.min(sightings.len());
+        self.replaceable -= sightings.extract_if(range, |sighting| sighting.id == *item).count();
+    }
+}
