@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use oncebox::call::{CallError, ClientCall};
 use oncebox::consumer::{Builder, Consumer, HandlerError, Verdict};
+use oncebox::dynamodb::Table;
 use oncebox::dynamodb::{Database, Item};
 use oncebox::effect::{Change, Effects, Insert, Reads, Upsert};
 use oncebox::event::Message;
@@ -41,7 +42,11 @@ fn call() -> HttpCall {
 }
 
 async fn mail_unless_opted_out(_: Message<Paid>, reads: Reads) -> Result<Option<HttpCall>, HandlerError> {
-    Ok(reads.get("items", key("opted out")).await?.is_none().then(|| call().provider("mail")))
+    Ok(reads
+        .get(&Table::new("items", ["id"]).unchecked(), key("opted out"))
+        .await?
+        .is_none()
+        .then(|| call().provider("mail")))
 }
 
 fn returning<O>(output: impl Fn() -> O) -> impl Fn(Message<Paid>) -> std::future::Ready<Result<O, HandlerError>> {

@@ -158,12 +158,14 @@ fn limited(wire: fn(Builder, Provider, Provider) -> Builder) -> (i64, Vec<&'stat
 }
 
 #[test]
-fn a_rate_for_each_provider_is_reported_and_the_lowest_rate_limits_both() {
+fn a_rate_for_each_provider_stops_the_start_and_the_lowest_rate_limits_both() {
     let each = |consumer: Builder, pay, sms| consumer.http(pay).calls_per_second(1.0).http(sms).calls_per_second(100.0);
-    assert_eq!(limited(each), (0, vec!["setting-ignored"]));
     let before =
         |consumer: Builder, pay, sms| consumer.calls_per_second(1.0).http(pay).calls_per_second(100.0).http(sms);
-    assert_eq!(limited(before), (0, vec!["setting-ignored"]));
+    for wire in [each as fn(Builder, Provider, Provider) -> Builder, before] {
+        let failure = std::panic::catch_unwind(|| limited(wire)).unwrap_err().downcast::<String>().unwrap();
+        assert!(failure.contains("stopped by mistake setting-ignored"), "{failure}");
+    }
 
     let right: [fn(Builder, Provider, Provider) -> Builder; 4] = [
         |consumer, pay, sms| consumer.http(pay).calls_per_second(1.0).http(sms),

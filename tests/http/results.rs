@@ -9,6 +9,7 @@ use aws_sdk_dynamodb::types::Put;
 use futures::FutureExt;
 use futures::future;
 use oncebox::consumer::{Consumer, Handler, HandlerError};
+use oncebox::dynamodb::Table;
 use oncebox::effect::{Effects, Reads};
 use oncebox::event::Message;
 use oncebox::http::{HeaderMap, HttpCall, OnUnknown, Provider, Request, Response};
@@ -402,7 +403,7 @@ fn a_request_that_was_sent_without_a_key_is_not_repeated_with_one() {
 }
 
 async fn capture_if_unpaid(event: Message<Paid>, reads: Reads) -> Result<HttpCall, HandlerError> {
-    if reads.get("receipts", item([("account", text(&event.account))])).await?.is_some() {
+    if reads.get(&Table::new("receipts", ["account"]).unchecked(), &event.account).await?.is_some() {
         return Err(HandlerError::permanent("already paid"));
     }
     Ok(HttpCall::idempotent(Request::post("/captures"), KEY_LIFETIME))
@@ -420,7 +421,7 @@ fn a_handler_cannot_reject_an_event_whose_request_was_sent() {
 }
 
 async fn capture_price(event: Message<Paid>, reads: Reads) -> Result<HttpCall, HandlerError> {
-    let price = reads.get("prices", item([("id", text("p"))])).await?.unwrap();
+    let price = reads.get(&Table::new("prices", ["id"]).unchecked(), "p").await?.unwrap();
     let request = Request::post("/captures").body(price["cents"].as_s().unwrap().clone());
     Ok(HttpCall::idempotent(request, KEY_LIFETIME).then(move |response, _reads| {
         let cents = String::from_utf8(response.request_body().to_vec()).unwrap();

@@ -9,6 +9,7 @@ use aws_sdk_dynamodb::error::BuildError;
 use aws_sdk_dynamodb::types::{ConditionCheck, Update};
 use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::dynamodb::Database;
+use oncebox::dynamodb::Table;
 use oncebox::effect::{Effects, OnConditionFailed, Reads, Upsert, UpsertNext};
 use oncebox::event::{Event, Message};
 use oncebox_testing::{MemoryQueue, item, number, text};
@@ -137,7 +138,7 @@ async fn perform(event: Message<Task>, reads: Reads, runs: SharedRuns) -> Result
         Kind::Fails(times) if run <= times.into() => return Err(HandlerError::transient("not now")),
         Kind::Panics(times) if run <= times.into() => panic!("{PANIC}"),
         Kind::Permanent => return Err(HandlerError::permanent("never")),
-        Kind::OnlyOnce if reads.get("effects", item([("id", text(&event.name))])).await?.is_some() => {
+        Kind::OnlyOnce if reads.get(&Table::new("effects", ["id"]).unchecked(), &event.name).await?.is_some() => {
             return Err(HandlerError::permanent("the effect exists"));
         }
         Kind::Stale => return Ok(effects.write_or(sdk_action(missing()?), OnConditionFailed::Stale)),

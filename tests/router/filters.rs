@@ -95,11 +95,16 @@ fn only_kept_rows_exceed_the_limit_of_all() {
         [([note(1), line(2), note(3)], &[][..]), ([line(1), line(2), note(3)], &["argument-ignored"])]
     {
         let decide = async |reads: Reads| {
-            reads.all::<Line>(lines(app().scan()).limit(1)).await?;
+            reads.all::<Line>(lines(app().unchecked().scan()).limit(1)).await?;
             Ok::<_, Error>((Transaction::new().apply(app().put(line(9))), ()))
         };
         let api = given(rows).producer(|kit| kit.outbox());
-        assert_eq!(api.when_called(async |outbox| outbox.run(decide).await.unwrap()).kit().mistakes(), mistakes);
+        assert_eq!(
+            api.when_called(async |outbox| assert_eq!(outbox.run(decide).await.is_ok(), mistakes.is_empty()))
+                .kit()
+                .mistakes(),
+            mistakes
+        );
     }
 }
 

@@ -53,7 +53,7 @@ fn transfers_in_both_directions_do_not_wait_for_each_other_forever() {
 #[test]
 fn a_handler_that_runs_again_reads_an_item_that_its_neighbours_cannot_change() {
     async fn read_and_pay(event: Message<Payment>, reads: Reads) -> Result<Effects, HandlerError> {
-        let account = reads.get("accounts", item([("id", text(&event.account))])).await?.unwrap();
+        let account = reads.get(&Table::new("accounts", ["id"]).unchecked(), &event.account).await?.unwrap();
         let mut update = pay(&event.account)?;
         update.condition_expression = Some("paid = :read".to_owned());
         update.expression_attribute_values.as_mut().unwrap().insert(":read".to_owned(), account["paid"].clone());
@@ -67,7 +67,8 @@ fn a_handler_that_runs_again_reads_an_item_that_its_neighbours_cannot_change() {
 #[test]
 fn after_a_false_condition_the_handler_reads_again_after_every_pause() {
     async fn read_and_set(event: Message<Payment>, reads: Reads) -> Result<Effects, HandlerError> {
-        let before = reads.get("accounts", item([("id", text(&event.account))])).await?.unwrap()["paid"].clone();
+        let before =
+            reads.get(&Table::new("accounts", ["id"]).unchecked(), &event.account).await?.unwrap()["paid"].clone();
         Ok(Effects::new()
             .apply(Table::new("accounts", ["id"]).item(&event.account).set("paid", 1).if_eq("paid", before)))
     }

@@ -193,7 +193,7 @@ impl Way {
             }
             Self::Database => paid_of(database.get("accounts", key()).await?),
             Self::Store => paid_of(database.store().get("accounts", key()).await?),
-            Self::KeptReads => paid_of(Reads::new(database.clone()).get("accounts", key()).await?),
+            Self::KeptReads => paid_of(Reads::new(database.clone()).get(&Table::new("accounts", ["id"]).unchecked(), key()).await?),
             Self::OwnClient => {
                 tokio::time::sleep(Duration::from_millis(1)).await;
                 paid_of(memory.item("accounts", ["a"]))

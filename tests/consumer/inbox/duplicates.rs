@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use oncebox::consumer::HandlerError;
+use oncebox::dynamodb::Table;
 use oncebox::effect::{Effects, Reads};
 use oncebox::event::Message;
 use oncebox::quarantine::Reason;
-use oncebox_testing::{Fault, Operation, SqsMessage, item, number, text};
+use oncebox_testing::{Fault, Operation, SqsMessage, number};
 
 use crate::fixture::Does::{Pay, PaySlowly};
 use crate::fixture::{Payment, builder, elapsed, given, paid, pay, payment, payments};
@@ -50,7 +51,7 @@ fn another_event_with_the_same_id_is_quarantined() {
 
 /// Pays an account that was not paid before, so a redelivered event fails because of its own effect.
 async fn pay_first(event: Message<Payment>, reads: Reads) -> Result<Effects, HandlerError> {
-    let account = reads.get("accounts", item([("id", text(&event.account))])).await?;
+    let account = reads.get(&Table::new("accounts", ["id"]).unchecked(), &event.account).await?;
     if account.is_some_and(|account| account["paid"] != number(0)) {
         return Err(HandlerError::permanent("the account is already paid"));
     }

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use oncebox::config::Reader;
 use oncebox::consumer::Config;
-use oncebox::inbox::IdempotentRequest;
 use oncebox::prelude::*;
 use oncebox_testing::Given;
 use oncebox_tests::Capture;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::fixture::Does::Pay;
 use crate::fixture::{Payment, builder, given, handle, payment};
@@ -54,34 +53,7 @@ fn a_warning_is_logged_without_a_metric() {
 }
 
 #[test]
-fn no_log_level_hides_a_report_and_the_metric_counts_what_the_log_leaves_out() {
-    async fn repeat_key(event: Message<Payment>) -> Result<Effects, HandlerError> {
-        let once = || IdempotentRequest::new("api", "client", &event.account.parse().unwrap(), "{}");
-        drop(Transaction::new().idempotent(once()).idempotent(once()));
-        Ok(Effects::new())
-    }
-    for levels in ["off", "error", "oncebox=off", "oncebox::mistakes=off"] {
-        let (logs, _guard) = Capture::start(levels);
-        let batch = || ["secret-1", "secret-2", "secret-3"].map(|account| payment(account, Pay));
-        let scenario = given().function(|env| env.consumer("careless", ()).on(repeat_key));
-        let scenario = scenario.when_batch(batch()).when_batch(batch());
-        let reports = || logs.text().matches("made idempotent twice").count();
-        assert_eq!(reports(), 1, "{levels}");
-        let metrics = logs.with_message("mistakes reported");
-        assert_eq!(metrics.iter().map(|line| line["Mistakes"].as_u64().unwrap()).collect::<Vec<_>>(), [3, 3]);
-        assert_eq!(metrics[0]["mistake"], "argument-ignored");
-        assert_eq!(metrics[0]["_aws"]["CloudWatchMetrics"][0]["Dimensions"], json!([[]]));
-        let text = logs.text();
-        let line: Value = serde_json::from_str(text.lines().find(|line| line.contains("twice")).unwrap()).unwrap();
-        assert_eq!((&line["mistake"], &line["spans"][0]["consumer"]), (&json!("argument-ignored"), &json!("careless")));
-        assert!(!line["message"].to_string().contains("secret"));
-        scenario.wait(Duration::from_secs(60)).when_batch(batch());
-        assert_eq!(reports(), 2, "{levels}");
-    }
-}
-
-#[test]
-fn a_report_fails_only_a_strict_test() {
+fn a_warning_fails_only_a_strict_test() {
     let system = |given: Given| given.system().function(careless, ["Payment"]).seeds([0]);
     system(given()).run(|run| run.publish(payment("a", Pay)));
     for failure in [
@@ -134,13 +106,18 @@ fn a_misspelt_name_in_the_code_stops_the_function() {
 }
 
 #[test]
-fn a_value_that_the_settings_replace_is_reported() {
+fn a_value_that_the_settings_replace_stops_the_start() {
     let settings = |name: &str| {
         name.strip_suffix("_TABLE").filter(|name| ["INBOX", "QUARANTINE"].contains(name)).map(str::to_lowercase)
     };
     let config = Config::read(&mut Reader::new(settings));
-    let before = given().consumer(|kit| builder(kit).retry_window(HOUR).config(&config).on(handle).build());
-    assert_eq!(before.kit().mistakes(), ["setting-ignored"]);
+    let careless = |kit: &oncebox_testing::Kit| builder(kit).retry_window(HOUR).config(&config).on(handle).build();
+    let before = failure(|| drop(given().consumer(careless)));
+    assert!(
+        before.contains("stopped by mistake setting-ignored") && before.contains(".retry_window(…) after"),
+        "{before}"
+    );
+    given().setting("ALLOW_MISTAKES", "setting-ignored").consumer(careless);
     given().strict().consumer(|kit| builder(kit).config(&config).retry_window(HOUR).on(handle).build());
 }
 

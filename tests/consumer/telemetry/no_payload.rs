@@ -7,6 +7,7 @@ use std::time::Duration;
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem};
 use jiff::Timestamp;
 use oncebox::consumer::{Consumer, HandlerError};
+use oncebox::dynamodb::Table;
 use oncebox::dynamodb::{CancelCode, CancelReason, DynamoStore, Item, Page, WriteError};
 use oncebox::effect::{Effects, Insert, Reads, Upsert};
 use oncebox::event::{Emit, Envelope, Event, Message};
@@ -120,7 +121,7 @@ async fn requests_that_dynamodb_quotes_are_not_logged() {
         let (client, _) = failing_dynamodb(400, code, &message);
         let database = database(DynamoStore::new(client));
         let handle = |_event: Message<Charge>, reads: Reads| async move {
-            reads.get("cards", item([("id", text("1"))])).await?;
+            reads.get(&Table::new("cards", ["id"]).unchecked(), "1").await?;
             Ok::<_, HandlerError>(Effects::new())
         };
         let commit = |event: Message<Charge>| async move {

@@ -4,10 +4,11 @@ use std::error::Error;
 
 use anyhow::Context;
 use oncebox::consumer::{Consumer, HandlerError, Permanent};
+use oncebox::dynamodb::Table;
 use oncebox::effect::{Effects, Reads};
 use oncebox::event::Message;
 use oncebox::quarantine::Reason;
-use oncebox_testing::{Scenario, SqsMessage, item, text};
+use oncebox_testing::{Scenario, SqsMessage};
 use serde::Deserialize;
 
 use crate::fixture::Does::{FailPermanently, FailTemporarily, Pay};
@@ -27,7 +28,7 @@ fn check_all_outcomes(scenario: Scenario<Consumer>) {
 #[test]
 fn a_handler_can_return_anyhow_and_boxed_errors() {
     async fn returning<X: From<HandlerError>>(event: Message<Payment>, reads: Reads) -> Result<Effects, X> {
-        reads.get("accounts", item([("id", text("a"))])).await?;
+        reads.get(&Table::new("accounts", ["id"]).unchecked(), "a").await?;
         Ok(handle(event).await?)
     }
     check_all_outcomes(given().consumer(|kit| builder(kit).try_on(returning::<anyhow::Error>).build()));

@@ -1,11 +1,11 @@
-//! A commit checks the items that its handler has read from a checked table, and does not write.
+//! A commit checks every read of its handler, unless that is unchecked. A read that it cannot check stops it.
 
 use std::time::Duration;
 
 use oncebox::consumer::Consumer;
-use oncebox::dynamodb::Store;
+use oncebox::dynamodb::{CancelCode, CancelReason, Database, Store};
+use oncebox::effect::Upsert;
 use oncebox::prelude::*;
-use oncebox::quarantine::Reason;
 use oncebox_testing::{Given, MemoryStore, Operation, Scenario, SqsMessage, item, text};
 use oncebox_tests::sdk_put;
 use serde::Deserialize;
@@ -22,11 +22,11 @@ struct Gate {
 }
 
 fn plain() -> Table {
-    Table::new("items", ["id"])
+    checked().unchecked()
 }
 
 fn checked() -> Table {
-    plain().checked()
+    Table::new("items", ["id"])
 }
 
 async fn read(reads: &Reads, table: &Table, id: &str) -> Result<i64, HandlerError> {
@@ -37,24 +37,35 @@ fn copy(n: i64) -> Effects {
     Effects::new().apply(plain().item("copy").set("n", n))
 }
 
-async fn handle(how: Message<String>, reads: Reads) -> Result<Effects, HandlerError> {
-    let gate = || item([("id", text("gate"))]);
+async fn handle(how: Message<String>, reads: Reads, database: Database) -> Result<Effects, HandlerError> {
     Ok(match how.as_str() {
         "checked" => copy(read(&reads, &checked(), "gate").await?),
+        "checked again" => copy(read(&reads, &plain().checked(), "gate").await?),
+        "other reads" => copy(read(&Reads::new(database), &checked(), "gate").await?),
+        "outbox" => {
+            copy(Outbox::new(database, "outbox", "/test").get_item::<Gate>(&checked(), "gate").await?.unwrap().n)
+        }
         "plain" => copy(read(&reads, &plain(), "gate").await?),
         "by hand" => copy(read(&reads, &plain(), "gate").await?).apply(plain().item("gate")),
         "by hand too" => copy(read(&reads, &checked(), "gate").await?).apply(checked().item("gate")),
         "missing" => copy(read(&reads, &checked(), "new").await?),
         "twice" => copy(read(&reads, &checked(), "gate").await?.max(read(&reads, &checked(), "gate").await?)),
         "list" => copy(reads.all::<Gate>(checked().list("gate")).await?[0].n),
-        "get" => copy(reads.get("items", gate()).await?.unwrap()["n"].as_n().unwrap().parse()?),
+        "plain list" => copy(reads.all::<Gate>(plain().list("gate")).await?[0].n),
+        "other list" => {
+            copy(Reads::new(database).all::<Gate>(checked().guarded_by(&checked(), "n").list("gate")).await?[0].n)
+        }
+        "scan" => copy(reads.all::<Gate>(checked().scan()).await?[0].n),
+        "index" => copy(reads.all::<Gate>(checked().list(1).index("by_n", ["n"])).await?[0].n),
+        "value" => copy(reads.get_item::<Value>(&checked(), "gate").await?.unwrap()["n"].as_i64().unwrap()),
+        "missing value" => copy(reads.get_item::<Value>(&checked(), "new").await?.map_or(-1, |_| 7)),
+        "get" | "plain get" => {
+            let table = if *how == "get" { checked() } else { plain() };
+            copy(reads.get(&table, "gate").await?.unwrap()["n"].as_n().unwrap().parse()?)
+        }
         "floor" | "plain floor" => {
             let table = if *how == "floor" { checked() } else { plain() };
             copy(read(&reads, &table, "gate").await?).apply(plain().item("gate").subtract("n", 1).leaving_at_least(0))
-        }
-        "listed floor" => {
-            let n = reads.all::<Gate>(checked().list("gate")).await?[0].n;
-            copy(n).apply(checked().item("gate").subtract("n", 1).leaving_at_least(0))
         }
         "stale" => {
             let is_next = plain().item("copy").set("n", 0).if_eq("n", read(&reads, &checked(), "gate").await?);
@@ -69,7 +80,10 @@ async fn handle(how: Message<String>, reads: Reads) -> Result<Effects, HandlerEr
             let account = read(&reads, &checked(), "gate").await?.to_string();
             Effects::new().emit(Payment { account, handler: Does::Pay })
         }
-        "wide" => copy(reads.get_item::<Value>(&checked(), "gate").await?.unwrap()["n"].as_i64().unwrap()),
+        "wide" => {
+            let wide: Value = reads.get_item(&plain(), "gate").await?.unwrap();
+            copy(wide["n"].as_i64().unwrap()).apply(plain().item("gate"))
+        }
         count => {
             for id in 0..count.parse::<u32>()? {
                 read(&reads, &checked(), &id.to_string()).await?;
@@ -80,11 +94,11 @@ async fn handle(how: Message<String>, reads: Reads) -> Result<Effects, HandlerEr
 }
 
 fn given() -> Given {
-    Given::new().table("items", ["id"]).put("items", json!({"id": "gate", "n": 1}))
+    Given::new().table("items", ["id"]).put("items", json!({"id": "gate", "n": 1})).index("items", "by_n", ["n"])
 }
 
 fn consumer(given: Given) -> Scenario<Consumer> {
-    given.function(|env| env.consumer("gates", ()).on_type("Step", handle))
+    given.function(|env| env.consumer("gates", env.database()).on_type("Step", handle))
 }
 
 fn does(step: &str) -> SqsMessage {
@@ -101,12 +115,56 @@ fn transactions(scenario: &Scenario<Consumer>) -> Vec<Vec<aws_sdk_dynamodb::type
 }
 
 #[test]
-fn only_a_read_by_key_through_a_checked_table_holds_at_the_commit() {
-    let holds = ["checked", "by hand", "by hand too", "twice", "floor", "listed floor", "sdk put"].map(|how| (how, 5));
-    for (how, n) in holds.into_iter().chain(["plain", "list", "get", "plain floor"].map(|how| (how, 1))) {
+fn a_read_by_key_holds_at_the_commit_unless_it_is_unchecked() {
+    let holds =
+        ["checked", "checked again", "by hand", "by hand too", "twice", "floor", "sdk put", "other reads", "outbox"];
+    let unchecked = ["plain", "plain list", "plain get", "plain floor"];
+    for (how, n) in holds.map(|how| (how, 5)).into_iter().chain(unchecked.map(|how| (how, 1))) {
         let scenario = consumer(given().strict()).before_commit(raise).when(does(how)).then_applied();
         assert_eq!(scenario.kit().memory().value::<Value>("items", "copy").unwrap()["n"], n, "{how}");
     }
+}
+
+#[test]
+fn a_read_that_no_commit_can_check_stops_the_event_until_it_is_allowed() {
+    let causes = [
+        ("list", "declare the table with .guarded_by("),
+        ("other list", "use the one that the handler or closure receives"),
+        ("scan", "with a scan"),
+        ("index", "through an index"),
+        ("value", "read it into a plain struct"),
+        ("get", "read it into a plain struct"),
+    ];
+    for (how, cause) in causes {
+        let stopped = consumer(given()).when(does(how)).then_transient(cause).then_transient("from table \"items\"");
+        assert_eq!(
+            stopped.then_transient("table.unchecked()").then_nothing_written().kit().mistakes(),
+            ["unchecked-read"]
+        );
+        consumer(given().strict().setting("ALLOW_MISTAKES", "unchecked-read")).when(does(how)).then_applied();
+    }
+}
+
+#[test]
+fn a_missing_item_is_checked_whatever_its_type_is() {
+    let create = |memory: &MemoryStore| memory.put_value("items", json!({"id": "new"}));
+    let scenario = consumer(given().setting("ALLOW_MISTAKES", "unchecked-read")).before_commit(create);
+    scenario.when(does("missing value")).then_has("items", "copy", json!({"n": 7}));
+    consumer(given().strict()).when(does("missing value")).then_applied();
+}
+
+#[test]
+fn an_effect_on_a_single_item_cannot_follow_a_checked_read() {
+    async fn view(_: Message<String>, (reads, table): (Reads, Table)) -> Result<Upsert, HandlerError> {
+        let n = read(&reads, &table, "gate").await?;
+        Ok(Upsert::if_newer("items", item([("id", text("copy"))]), 1).set("n", oncebox_testing::number(n)))
+    }
+    let with =
+        |table| given().function(|env| env.consumer("view", (Reads::new(env.database()), table)).on_type("Step", view));
+    let stopped =
+        with(checked()).when(does("")).then_transient("take Reads, and return Effects").then_nothing_written();
+    assert_eq!(stopped.kit().mistakes(), ["unchecked-read"]);
+    with(plain()).when(does("")).then_applied();
 }
 
 #[test]
@@ -151,11 +209,14 @@ fn a_false_check_outranks_a_stale_condition() {
 }
 
 #[test]
-fn the_closure_of_a_call_is_checked_and_its_handler_is_not() {
+fn the_closure_of_a_call_is_checked_even_with_the_reads_of_its_handler() {
     async fn call(_: Message<String>, reads: Reads) -> Result<HttpCall, HandlerError> {
-        let request = Request::post("/mails").json(&read(&reads, &checked(), "new").await?)?;
+        let request = Request::post("/mails").json(&read(&reads, &plain(), "new").await?)?;
         let call = HttpCall::idempotent(request, Duration::from_hours(1));
-        Ok(call.then(async |_, reads| Ok(copy(read(&reads, &checked(), "gate").await?))))
+        Ok(call.then(move |_, _| {
+            let reads = reads.clone();
+            async move { Ok(copy(read(&reads, &checked(), "gate").await?)) }
+        }))
     }
     let given = given().strict().setting("MAIL_URL", "https://mail.test");
     let scenario = given.function(|env| env.consumer("mail", ()).http(env.provider("MAIL")).on_type("Step", call));
@@ -172,19 +233,58 @@ fn the_closure_of_a_call_is_checked_and_its_handler_is_not() {
 }
 
 #[test]
-fn the_error_for_too_many_actions_counts_the_checks() {
+fn too_many_checks_stop_the_event_and_are_dropped_if_that_is_allowed() {
     consumer(given()).when(does("98")).then_applied();
-    consumer(given())
-        .when(does("99"))
-        .then_quarantined(Reason::Permanent, "101 actions are more than the 100")
-        .then_quarantined(Reason::Permanent, "only read from checked tables are 99 of them");
+    let stopped = consumer(given()).when(does("99")).then_transient("the checks of 99 items").then_nothing_written();
+    assert_eq!(stopped.kit().mistakes(), ["too-many-checks"]);
+    let allowed = consumer(given().setting("ALLOW_MISTAKES", "too-many-checks")).when(does("99")).then_applied();
+    assert_eq!(transactions(&allowed).concat().len(), 2);
+}
+
+#[test]
+#[ignore = "it measures time"]
+fn ten_times_the_reads_are_refused_in_ten_times_the_time() {
+    for reads in ["1000", "10000"] {
+        let (scenario, start) = (consumer(given()), std::time::Instant::now());
+        let scenario = scenario.when(does(reads));
+        println!("{reads} reads: {:?}", start.elapsed());
+        assert_eq!(scenario.kit().mistakes(), ["too-many-checks"]);
+    }
+}
+
+#[test]
+fn an_item_that_is_read_by_name_and_by_arn_gets_one_check() {
+    #[derive(Deserialize)]
+    struct Note {
+        note: Option<String>,
+    }
+    async fn both(_: Message<String>, reads: Reads) -> Result<Effects, HandlerError> {
+        let note: Note = reads.get_item(&Table::new(ARN, ["id"]), "gate").await?.unwrap();
+        Ok(copy(read(&reads, &checked(), "gate").await? + i64::from(note.note.is_some())))
+    }
+    let gate = json!({"id": "gate", "n": 1});
+    let note = |memory: &MemoryStore| {
+        [ARN, "items"].iter().for_each(|table| memory.put_value(table, json!({"id": "gate", "n": 1, "note": "new"})));
+    };
+    let scenario =
+        given().table(ARN, ["id"]).put(ARN, gate).function(|env| env.consumer("c", ()).on_type("Step", both));
+    let scenario = scenario.before_commit(note).when(does("")).then_has("items", "copy", json!({"n": 2}));
+    assert!(transactions(&scenario).iter().all(|actions| actions.len() == 3));
+}
+
+#[test]
+fn the_error_of_a_busy_check_names_its_table_and_the_remedy() {
+    let codes = [CancelCode::None, CancelCode::None, CancelCode::TransactionConflict];
+    let conflict = oncebox_testing::Fault::Cancelled(codes.map(CancelReason::new).into());
+    let scenario = consumer(given()).with_constant_fault(conflict).when(does("checked"));
+    scenario.then_transient("table \"items\" that this commit has only read").then_transient("table.unchecked()");
 }
 
 #[test]
 fn an_incomplete_check_is_reported() {
     let mut wide: Value = (0..200).map(|n| (format!("a{n}"), n)).collect();
     (wide["id"], wide["n"]) = ("gate".into(), 1.into());
-    let scenario = consumer(given().put("items", wide)).when(does("wide")).then_applied();
+    let scenario = consumer(given().put("items", wide)).when(does("wide"));
     assert_eq!(scenario.kit().mistakes(), ["guard-dropped"]);
 }
 

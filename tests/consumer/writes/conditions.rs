@@ -2,6 +2,7 @@
 
 use aws_sdk_dynamodb::types::Update;
 use oncebox::consumer::{Consumer, HandlerError};
+use oncebox::dynamodb::Table;
 use oncebox::effect::{Effects, OnConditionFailed, Reads};
 use oncebox::event::Message;
 use oncebox_testing::{Operation, Scenario, item, number, text};
@@ -43,7 +44,7 @@ fn a_stale_event_is_not_applied_when_the_condition_is_true_again() {
 
 /// Sets `paid` to the value that it read plus 1, unless another writer changed it.
 async fn read_and_pay(event: Message<Payment>, reads: Reads) -> Result<Effects, HandlerError> {
-    let account = reads.get("accounts", item([("id", text(&event.account))])).await?.unwrap();
+    let account = reads.get(&Table::new("accounts", ["id"]).unchecked(), &event.account).await?.unwrap();
     let before: u32 = account["paid"].as_n().unwrap().parse()?;
     let update = Update::builder()
         .table_name("accounts")

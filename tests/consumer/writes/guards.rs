@@ -193,7 +193,7 @@ fn a_false_guard_outranks_every_condition_however_often_it_is_false() {
 fn a_false_condition_keeps_its_meaning_if_a_set_has_only_another_order() {
     let tags = |tags: [&str; 2]| AttributeValue::Ss(tags.map(str::to_owned).into());
     let handle = async |_: Message<Payment>, reads: Reads| {
-        reads.get("accounts", item([("id", text("a"))])).await?;
+        reads.get(&Table::new("accounts", ["id"]).unchecked(), "a").await?;
         let write = accounts().item("a").set("paid", 1).if_eq("paid", 5);
         Ok::<_, HandlerError>(Effects::new().apply_or(write, OnConditionFailed::Stale))
     };
@@ -207,7 +207,7 @@ fn a_false_condition_keeps_its_meaning_if_a_set_has_only_another_order() {
 #[test]
 fn a_guard_that_is_too_long_is_left_out_with_a_warning() {
     async fn touch(reads: Reads) -> Result<Effects, HandlerError> {
-        reads.get("accounts", item([("id", text("a"))])).await?;
+        reads.get(&Table::new("accounts", ["id"]).unchecked(), "a").await?;
         Ok(Effects::new().apply(accounts().item("a").set("seen", true)))
     }
     let (logs, _guard) = Capture::start("warn");

@@ -9,5 +9,6 @@ mod guards;
 mod item_errors;
 mod list_ranges;
 mod own_data;
+mod parents;
 mod stored_values;
 mod typed_writes;

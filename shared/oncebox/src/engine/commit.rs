@@ -49,7 +49,8 @@ impl Committer {
         let fingerprint = self.note_writes(&writes, &intents, &seen, &effects.outgoing, delivery);
 
         // Add the inbox row and the emitted events, and make the commit depend on what the handler has read.
-        let (mut actions, rows) = self.build(Some(&key), fingerprint, || Ok(writes), effects.outgoing, end_call, delivery)?;
+        let (mut actions, rows) =
+            self.build(Some(&key), fingerprint, || Ok(writes), effects.outgoing, end_call, delivery)?;
         protect(&mut intents, &mut actions, FIRST_WRITE, &seen);
         // An added check has the meaning of one by hand.
         effects.on_condition_failed.resize(intents.len(), OnConditionFailed::Rerun);
@@ -87,7 +88,8 @@ impl Committer {
             fingerprint = Some(Fingerprint::of_item(effect));
         }
         let key = self.inbox_key(delivery.event, delivery.now);
-        let (mut actions, _) = self.build(key.as_ref(), fingerprint, || Ok(writes), effects.outgoing, None, delivery)?;
+        let (mut actions, _) =
+            self.build(key.as_ref(), fingerprint, || Ok(writes), effects.outgoing, None, delivery)?;
         protect(&mut intents, &mut actions, usize::from(key.is_some()), seen);
         Ok(())
     }

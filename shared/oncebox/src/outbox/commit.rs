@@ -32,7 +32,8 @@ use super::missing::Missing;
 use super::{Countdowns, Destination, Routes, Row, Transaction};
 use crate::dynamodb::guard::{self, Run, Seen, View};
 use crate::dynamodb::{
-    Address, CancelCode, CancelReason, Database, FailedWrite, Intent, Item, ItemId, Review, StoreError, Table, WriteError, check_size,
+    Address, CancelCode, CancelReason, Database, FailedWrite, Intent, Item, ItemId, Review, StoreError, Table,
+    WriteError, check_size,
 };
 use crate::effect::{Outgoing, get_without_run};
 use crate::event::Emit;
@@ -282,7 +283,8 @@ impl Outbox {
         key: impl serde::Serialize,
     ) -> Result<Option<T>, StoreError> {
         let read = table.sighting(key, View::of::<T>())?;
-        if read.is_checked && Run::current().is_none() && !Mistake::UncheckedRead.is_allowed_by(&self.database.reporter) {
+        if read.is_checked && Run::current().is_none() && !Mistake::UncheckedRead.is_allowed_by(&self.database.reporter)
+        {
             let problem = "no commit can check a read outside of an event or a request; read the item in the closure of \
                            outbox.run, or, if it may be out of date, through table.unchecked()";
             return Err(StoreError::new("GetItem", table.name(), "request", problem));

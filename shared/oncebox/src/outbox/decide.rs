@@ -118,11 +118,12 @@ impl Outbox {
             }
 
             last = if earlier.sightings.is_empty() { Seen::default() } else { own.clone() };
-            outdated = match self.commit_seen(transaction, own.and(&earlier), request).await.map_err(NotDecided::Commit)? {
-                CommitOutcome::Committed(_) => return Ok(value),
-                CommitOutcome::Repeated(repeated) => return Err(NotDecided::Repeated(repeated)),
-                CommitOutcome::Outdated(reads) => reads,
-            };
+            outdated =
+                match self.commit_seen(transaction, own.and(&earlier), request).await.map_err(NotDecided::Commit)? {
+                    CommitOutcome::Committed(_) => return Ok(value),
+                    CommitOutcome::Repeated(repeated) => return Err(NotDecided::Repeated(repeated)),
+                    CommitOutcome::Outdated(reads) => reads,
+                };
 
             let pause = database.backoff.delay(attempt);
             if pause >= deadline.remaining(database.now()) {

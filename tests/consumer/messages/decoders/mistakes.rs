@@ -122,9 +122,11 @@ fn on_an_event_bus_the_detail_is_the_top_level_of_the_producer() {
 }
 
 #[test]
-fn two_conditions_on_one_field_are_reported() {
+fn two_conditions_on_one_field_stop_the_start() {
     let payments = || plain_decoder().when("/kind", "Payment");
-    assert_eq!(decoding([payments().when("/kind", "Refund")]).kit().mistakes(), ["setting-ignored"]);
+    let start =
+        std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| decoding([payments().when("/kind", "Refund")])));
+    assert!(start.unwrap_err().downcast::<String>().unwrap().contains("stopped by mistake setting-ignored"));
     let one_each = [payments().when("/account", "a"), plain_decoder().when("/kind", "Refund")];
     assert!(decoding(one_each).kit().mistakes().is_empty());
 }

@@ -216,7 +216,7 @@ impl Tables for (&App, &Reads) {
         if keys.len() == 1 {
             return Ok(vec![match method {
                 Method::GetItem | Method::Prefix | Method::OwnReads => reads.get_item(table, key.attributes()).await?,
-                Method::Get => reads.get(key.table(), to_item(&key.attributes())).await?.map(plain),
+                Method::Get => reads.get(&table.unchecked(), to_item(&key.attributes())).await?.map(plain),
                 Method::Outbox => app.outbox.get_item(table, key.attributes()).await?,
                 Method::OwnClient => app.connection.get(key.table(), to_item(&key.attributes())).await?.map(plain),
                 Method::Index => unreachable!("an index has all lines"),

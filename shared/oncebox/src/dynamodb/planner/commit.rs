@@ -101,7 +101,8 @@ impl PendingCommit {
 
     /// Returns the table of the first item that it has only read, and whose lane `counts`.
     pub(super) fn checked_table(&self, counts: impl Fn(Lane) -> bool) -> Option<&str> {
-        let is_meant = |intent: &Intent| intent.is_added_check && intent.item.as_ref().map(Lane::of).is_some_and(&counts);
+        let is_meant =
+            |intent: &Intent| intent.is_added_check && intent.item.as_ref().map(Lane::of).is_some_and(&counts);
         table_of(self.actions.get(self.intents.iter().position(is_meant)?)?)
     }
 

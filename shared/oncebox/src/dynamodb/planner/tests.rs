@@ -76,7 +76,7 @@ impl Counters {
         let (writes, mut intents) = writes.build(&seen).unwrap();
         let inbox = Put::builder().table_name("inbox").item("pk", number(id)).build().unwrap();
         let mut actions = [vec![TransactWriteItem::builder().put(inbox).build()], writes].concat();
-        Intent::add_guards(&mut intents, &mut actions, 1);
+        Intent::protect(&mut intents, &mut actions, 1, &seen).unwrap();
         let mut commit = PendingCommit::of_effects(actions, intents, |_| None, seen, &id.to_string());
         commit.sources = self.sources;
         self.planner.submit(id, commit, self.planner.tick, self.now + time);

@@ -47,7 +47,8 @@ impl Intent {
 
 fn report_unchecked(seen: &Seen) {
     // DynamoDB cannot test for an attribute that nobody names.
-    let has_no_fields = |read: &&Sighting| read.checked_table.is_some() && read.view == View::All && read.item.is_some();
+    let has_no_fields =
+        |read: &&Sighting| read.checked_table.is_some() && read.view == View::All && read.item.is_some();
     let without_fields = seen.sightings.iter().find(has_no_fields).map(|read| {
         let cause = "an item into a map, a Value, an enum or a flattened struct, so no check would notice a new attribute; \
                      read it into a plain struct, and leave a parent out of its list with begins_with";
@@ -69,7 +70,9 @@ fn add_checks(
     let mut known = HashSet::new();
     // DynamoDB refuses a second action also if one names the table by its ARN. That write is reported as unguarded.
     let needs_check = |read: &&Sighting| {
-        read.checked_table.is_some() && known.insert(&read.id) && !written().any(|write| write.may_be_same(read.address()))
+        read.checked_table.is_some()
+            && known.insert(read.id.clone())
+            && !written().any(|write| write.may_be_same(read.address()))
     };
     let reads: Vec<&Sighting> = seen.sightings.iter().filter(needs_check).collect();
 

@@ -9,11 +9,11 @@ use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 use bigdecimal::Signed;
 use serde::Serialize;
 
+use super::Table;
 use super::actions::Action;
 use super::comparison::Condition;
 use super::value::{IntoAttribute, numeric};
 use super::write::{Edit, Operation, Parts, Write};
-use super::Table;
 use crate::dynamodb::Item;
 use crate::dynamodb::guard::{Seen, updated_names};
 use crate::dynamodb::item_id::Address;
@@ -72,7 +72,9 @@ impl Parent {
             ([AttributeValue::S(number)], None) => (None, number),
             ([value, AttributeValue::S(number)], Some(_)) => (Some(value.clone()), number),
             (_, None) => return Err("it has no sort key, so pass only the name of the number, such as \"changes\""),
-            (_, Some(_)) => return Err("pass the parent's sort key and the name of the number, such as (\"TEAM\", \"changes\")"),
+            (_, Some(_)) => {
+                return Err("pass the parent's sort key and the name of the number, such as (\"TEAM\", \"changes\")");
+            }
         };
         if number.is_empty() || table.key_names().any(|key| key == number) {
             return Err("name an attribute that is no key, such as \"changes\"");
@@ -100,7 +102,8 @@ impl Parent {
         let is_absent = |(name, condition): &(String, Condition)| {
             *name == self.table.partition_key && matches!(condition, Condition::Missing)
         };
-        let is_new = parts.conditions.iter().any(is_absent) || guard.as_ref().is_some_and(|guard| guard.exists == Some(false));
+        let is_new =
+            parts.conditions.iter().any(is_absent) || guard.as_ref().is_some_and(|guard| guard.exists == Some(false));
         // A number that is set is higher only if the write is guarded by the old one.
         let old = guard.as_ref().and_then(|guard| guard.attributes.get(&self.number));
         let is_higher = |new: &AttributeValue| old.is_some_and(|old| numeric(new) > old.as_ref().and_then(numeric));
@@ -128,7 +131,8 @@ pub(super) fn check_raises(actions: &[Action], seen: &Seen) {
     for action in actions {
         let Action::Typed(Write { table, parts: Ok(parts), .. }) = action else { continue };
         if let Some(problem) = missing_raise(table, parts, actions, seen) {
-            Mistake::ParentNotRaised.report(format_args!("a commit writes a row of table {:?}, but {problem}", table.name));
+            Mistake::ParentNotRaised
+                .report(format_args!("a commit writes a row of table {:?}, but {problem}", table.name));
         }
     }
 }
