@@ -39,16 +39,23 @@ impl Mistake {
     /// did, and contains no payload.
     #[cold]
     pub(crate) fn report(self, what: impl Display) {
-        let reporter = Reporter::current();
-        if reporter.allows(self) {
-            return;
-        }
-        let report = Report { reporter, mistake: self, message: format!("{what}. {}", self.remedy()) };
+        let Some(report) = self.unless_allowed(&what) else { return };
         match self.severity() {
             Severity::Stop => report.keep(),
             Severity::Alarm => report.reporter.publish(self, &report.message, true),
             Severity::Warning => report.warn(),
         }
+    }
+
+    /// Reports a case of this mistake that does no harm, and so stops nothing.
+    #[cold]
+    pub(crate) fn warn(self, what: impl Display) {
+        self.unless_allowed(&what).inspect(Report::warn);
+    }
+
+    fn unless_allowed(self, what: &dyn Display) -> Option<Report> {
+        let reporter = Some(Reporter::current()).filter(|reporter| !reporter.allows(self))?;
+        Some(Report { reporter, mistake: self, message: format!("{what}. {}", self.remedy()) })
     }
 
     pub(crate) fn is_allowed_by(self, reporter: &Reporter) -> bool {
