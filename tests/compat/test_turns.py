@@ -15,6 +15,7 @@ from releases import NEWEST, OLDEST
 sys.path += [str(ROOT / "infra" / "local"), str(ROOT / "infra" / "dev")]
 import faults  # noqa: E402
 import orders  # noqa: E402
+import timeouts  # noqa: E402
 from auditor.audit import audit  # noqa: E402
 from auditor.observe import AuditQueue, observe, unpublished  # noqa: E402
 from oncebox_dev.binaries import Binaries  # noqa: E402
@@ -71,7 +72,8 @@ class Turns(unittest.TestCase):
         for name in self.system.functions:
             function = self.system.functions[name]
             before = client.get_function_configuration(FunctionName=function)["CodeSha256"]
-            after = client.update_function_code(FunctionName=function, ZipFile=packages.zip(name).read_bytes())["CodeSha256"]
+            package = packages.zip("outbox-sweeper" if name == timeouts.FIRING else name)
+            after = client.update_function_code(FunctionName=function, ZipFile=package.read_bytes())["CodeSha256"]
             self.assertNotEqual(before, after)
 
     def enable(self, names, enabled):
