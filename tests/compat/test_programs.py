@@ -31,7 +31,9 @@ class Programs(unittest.TestCase):
 
     def test_the_samples_of_the_manual_pass_their_tests(self):
         # The patch changes the samples, and not the pages that this test compares them with.
-        self.passes(Package(with_steps() / "tests"), "docs/main.rs", today(), "every_rust_example_is_part_of_this_test")
+        comparison = "every_rust_example_is_part_of_this_test"
+        # The catalog's test above runs the same `copies`.
+        self.passes(Package(with_steps() / "tests"), "docs/main.rs", today(), comparison, "random_histories", "read_model::copies::")
 
     def test_the_example_functions_compile(self):
         """Users copy their code. Their tests use hidden parts of the test kit, which can change."""
