@@ -191,7 +191,7 @@ Resources:
       Policies:
         - Version: '2012-10-17'
           Statement:
-            - { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:UpdateItem], Resource: !GetAtt OrderStatusTable.Arn }
+            - { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem, dynamodb:UpdateItem], Resource: !GetAtt OrderStatusTable.Arn }
             - { Effect: Allow, Action: sqs:ChangeMessageVisibility, Resource: !GetAtt OrderProjectionQueue.Arn }
             - Effect: Allow
               Action: [dynamodb:PutItem, dynamodb:UpdateItem]

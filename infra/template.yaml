@@ -527,7 +527,7 @@ Resources:
         { Effect: Allow, Principal: { Service: lambda.amazonaws.com }, Action: 'sts:AssumeRole' }] }
       Policies: [{ PolicyName: order-api, PolicyDocument: { Version: '2012-10-17', Statement: [
         { Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt OrderApiLogs.Arn },
-        { Effect: Allow, Action: dynamodb:PutItem, Resource: !GetAtt OrdersTable.Arn,
+        { Effect: Allow, Action: [dynamodb:PutItem, dynamodb:UpdateItem], Resource: !GetAtt OrdersTable.Arn,
           Condition: { 'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': [TransactWriteItems] } } },
         { Effect: Allow, Action: dynamodb:PutItem, Resource: !GetAtt OutboxTable.Arn,
           Condition: { 'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': [TransactWriteItems] },
@@ -539,7 +539,7 @@ Resources:
           Resource: [!GetAtt AccountsTable.Arn, !GetAtt StockTable.Arn] },
         { Effect: Allow, Action: dynamodb:PutItem, Resource: !GetAtt InboxTable.Arn,
           Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['order-api#*'] } } },
-        { Effect: Allow, Action: dynamodb:GetItem,
+        { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem],
           Resource: [!GetAtt OrdersTable.Arn, !GetAtt OrderStatusTable.Arn] }] } }]
   # Requests must be signed. The parts of the API are written out, because the embedded emulator cannot read the OpenAPI
   # document that SAM generates.
@@ -668,6 +668,8 @@ Resources:
           Resource: [!GetAtt InboxTable.Arn, !GetAtt QuarantineTable.Arn],
           Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['billing#*'] } } },
         { Effect: Allow, Action: dynamodb:GetItem, Resource: !GetAtt ChargesTable.Arn },
+        { Effect: Allow, Action: dynamodb:ConditionCheckItem, Resource: !GetAtt ChargesTable.Arn,
+          Condition: { 'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': [TransactWriteItems] } } },
         { Effect: Allow, Action: [dynamodb:PutItem, dynamodb:UpdateItem], Resource: !GetAtt ChargesTable.Arn,
           Condition: { 'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': [TransactWriteItems] } } },
         { Effect: Allow, Action: dynamodb:UpdateItem, Resource: !GetAtt AccountsTable.Arn,
@@ -771,6 +773,8 @@ Resources:
           Condition: { 'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': [TransactWriteItems] },
                        'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['Order#*'] } } },
         { Effect: Allow, Action: dynamodb:GetItem, Resource: !GetAtt StockTable.Arn },
+        { Effect: Allow, Action: dynamodb:ConditionCheckItem, Resource: !GetAtt StockTable.Arn,
+          Condition: { 'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': [TransactWriteItems] } } },
         { Effect: Allow, Action: dynamodb:UpdateItem, Resource: !GetAtt StockTable.Arn,
           Condition: { 'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': [TransactWriteItems] } } }] } }]
 
@@ -1058,6 +1062,8 @@ Resources:
           Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes, sqs:ChangeMessageVisibility] },
         { Effect: Allow, Action: [dynamodb:PutItem, dynamodb:UpdateItem], Resource: !GetAtt QuarantineTable.Arn,
           Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['order-projection#*'] } } },
+        { Effect: Allow, Action: dynamodb:ConditionCheckItem, Resource: !GetAtt OrderStatusTable.Arn,
+          Condition: { 'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': [TransactWriteItems] } } },
         { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:UpdateItem], Resource: !GetAtt OrderStatusTable.Arn }] } }]
 
 Outputs:

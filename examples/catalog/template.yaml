@@ -37,7 +37,7 @@ Resources:
       Environment: { Variables: { EVENT_SOURCE: edit, PRODUCTS_TABLE: !Ref ProductsTable } }
       Policies:
         Statement:
-          - { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:UpdateItem], Resource: !GetAtt ProductsTable.Arn }
+          - { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem, dynamodb:UpdateItem], Resource: !GetAtt ProductsTable.Arn }
           - { Effect: Deny, Action: logs:CreateLogGroup, Resource: '*' }
   Edit:
     Type: AWS::Serverless::Application
@@ -79,7 +79,7 @@ Resources:
       Environment: { Variables: { CONSUMER_NAME: view, VIEW_TABLE: !Ref ViewTable, COUNTS_TABLE: !Ref CountsTable } }
       Policies:
         Statement:
-          - { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:UpdateItem], Resource: [!GetAtt ViewTable.Arn, !GetAtt CountsTable.Arn] }
+          - { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem, dynamodb:UpdateItem], Resource: [!GetAtt ViewTable.Arn, !GetAtt CountsTable.Arn] }
   View:
     Type: AWS::Serverless::Application
     Properties:
@@ -117,7 +117,7 @@ Resources:
           PRODUCTS_TABLE: !Ref ProductsTable
           SEARCH_URL: !Ref SearchUrl
           PENDING_CALLS_TABLE: !GetAtt Tables.Outputs.PendingCallsTable
-      Policies: { Statement: [{ Effect: Allow, Action: dynamodb:GetItem, Resource: !GetAtt ProductsTable.Arn }] }
+      Policies: { Statement: [{ Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem], Resource: !GetAtt ProductsTable.Arn }] }
   Search:
     Type: AWS::Serverless::Application
     Properties:

@@ -38,7 +38,7 @@ Resources:
       Events: { Post: { Type: HttpApi, Properties: { Path: /reservations, Method: POST } } }
       Environment: { Variables: { EVENT_SOURCE: reserve } }
       Policies: { Statement: [{ Effect: Allow, Action: dynamodb:PutItem, Resource: !GetAtt ReservationsTable.Arn },
-                              { Effect: Allow, Action: dynamodb:GetItem, Resource: !GetAtt ConcertsTable.Arn },
+                              { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem], Resource: !GetAtt ConcertsTable.Arn },
                               { Effect: Deny, Action: logs:CreateLogGroup, Resource: '*' }] }
   Reserve:
     Type: AWS::Serverless::Application
@@ -58,7 +58,7 @@ Resources:
     Properties:
       Environment: { Variables: { CONSUMER_NAME: inventory, HOLD_SECONDS: !Ref HoldSeconds } }
       Policies:
-        Statement: [{ Effect: Allow, Action: [dynamodb:GetItem, dynamodb:UpdateItem], Resource: [!GetAtt ConcertsTable.Arn, !GetAtt ReservationsTable.Arn] }]
+        Statement: [{ Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem, dynamodb:UpdateItem], Resource: [!GetAtt ConcertsTable.Arn, !GetAtt ReservationsTable.Arn] }]
   Inventory:
     Type: AWS::Serverless::Application
     Properties:
@@ -79,8 +79,8 @@ Resources:
       Environment: { Variables: { CONSUMER_NAME: payments, CONSUMED_SOURCES: /paylane } }
       Policies:
         Statement:
-          - { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:UpdateItem], Resource: [!GetAtt AccountsTable.Arn, !GetAtt ReservationsTable.Arn] }
-          - { Effect: Allow, Action: dynamodb:GetItem, Resource: !GetAtt ConcertsTable.Arn }
+          - { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem, dynamodb:UpdateItem], Resource: [!GetAtt AccountsTable.Arn, !GetAtt ReservationsTable.Arn] }
+          - { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem], Resource: !GetAtt ConcertsTable.Arn }
   Payments:
     Type: AWS::Serverless::Application
     Properties:

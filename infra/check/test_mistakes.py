@@ -214,5 +214,5 @@ class Mistakes(unittest.TestCase):
     def test_every_rule_has_a_mistake(self):
         listed = {str(mistake["lint"]) for mistake in CASES["mistakes"].values()}
         # These are about SAM and its files, not about a deployed system. test_route_cases.py has the mistakes of W9137.
-        # No deployment has those of W9142, which are in test_filters.py.
-        self.assertEqual({rule.id for rule in RULES} - listed, {"W9121", "E9127", "W9133", "W9137", "E9138", "W9142"})
+        # No deployment has those of W9142, which are in test_filters.py. test_commits.py has those of W9143, about the user's tables.
+        self.assertEqual({rule.id for rule in RULES} - listed, {"W9121", "E9127", "W9133", "W9137", "E9138", "W9142", "W9143"})

@@ -13,6 +13,8 @@ import unittest
 import urllib.request
 from pathlib import Path
 
+import boto3
+from botocore.exceptions import ClientError
 from oncebox_dev import running, stack
 from oncebox_dev.clients import clients, invoke
 from oncebox_dev.emulator import http
@@ -66,6 +68,8 @@ while response := call("GET", "next"):
     answer = {"statusCode": 200, "body": VERSION, "batchItemFailures": failures}
     if "list_handlers" in event and "HANDLER" in os.environ:
         answer = {"handlers": [os.environ["HANDLER"]], "ignored": [], "has_decoders": False}
+    if "emulator_keys" in event:
+        answer["body"] = [os.environ.get(f"AWS_{each}") for each in ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY", "SESSION_TOKEN")]
     if "log_secret" in event:
         print("the secret is", os.environ["SECRET"], flush=True)
         answer["body"] = os.environ["SECRET"]
@@ -206,6 +210,24 @@ class Dev(Running):
         self.printed(r"(?s)(?=.*Reloaded the template).*denied: .* the parameter Role of ChargeOrder \(template.yaml:\d+\)")
         self.save("template.yaml", self.template)
         self.printed("Reloaded the template")
+
+    def test_a_missing_permission_for_an_item_that_was_read_is_named_on_save_and_when_it_is_denied(self):
+        wrong = self.template.replace("dynamodb:ConditionCheckItem, dynamodb:PutItem, dynamodb:UpdateItem", "dynamodb:PutItem")
+        place = f"template.yaml:{len(wrong[: wrong.index('Policies:')].splitlines())}"
+        self.save("template.yaml", wrong)
+        on_save = self.printed("Reloaded the template")
+
+        keys = invoke(self.aws, self.names.functions["place-order"], {"emulator_keys": True})["body"]
+        emulator = self.aws["dynamodb"].meta
+        commit = boto3.Session(*keys, emulator.region_name).client("dynamodb", endpoint_url=emulator.endpoint_url).transact_write_items
+        item = {"TableName": self.names.tables["orders"], "Key": {"order_id": {"S": "o-1"}}, "ConditionExpression": "attribute_exists(a)"}
+        for kind, action in (("ConditionCheck", item), ("Update", item | {"UpdateExpression": "REMOVE a"})):
+            remedy = f"allow dynamodb:{kind}Item on OrdersTable"
+            self.assertRegex(on_save, f"{place}: W9143 PlaceOrderFunction reads .*; {remedy}")
+            self.assertRaisesRegex(ClientError, "AccessDenied", commit, TransactItems=[{kind: action}])
+            self.assertIn(f"; {remedy} in the Policies of PlaceOrderFunction ({place})", self.printed(f"denied: .*{kind}Item.*\n"))
+        self.save("template.yaml", self.template)
+        self.assertNotIn("W9143", self.printed("Reloaded the template"))
 
     def test_a_change_of_the_template_is_checked_and_then_keeps_tables_and_queues(self):
         for old, new, cause in (

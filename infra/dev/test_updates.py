@@ -126,7 +126,7 @@ class Deployed(unittest.TestCase):
             (put("charge-order", "inbox", "charge"), "write charge, .* Name of ChargeOrder"),
             (put("place-order", "inbox", "api"), "write api, .* IdempotentApi of PlaceOrder"),
             (put("charge-order", "pending-calls", "charge-order"), "Tables.Outputs.* PendingCallsTable of ChargeOrder"),
-            (put("charge-order", "orders", "Order"), f"^{IN_ROLE}"),
+            (put("charge-order", "orders", "Order"), "^allow dynamodb:PutItem on OrdersTable in the Policies of ChargeOrderFunction"),
             (remedy("place-order", "sqs:SendMessage", queue, FORBIDDEN), "role of PlaceOrderFunction to .* Senders of ChargeOrder"),
             (remedy("place-order", "sqs:SendMessage", queue), "separate AWS::IAM::Policy"),
             (remedy("place-order", "sns:Publish", topic, FORBIDDEN), "Senders of Outbox"),

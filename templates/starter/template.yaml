@@ -53,7 +53,7 @@ Resources:
       Environment: { Variables: { EVENT_SOURCE: place-order, ORDERS_TABLE: !Ref OrdersTable } }
       Policies:
         Statement:
-          - { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem, dynamodb:PutItem], Resource: !GetAtt OrdersTable.Arn }
+          - { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem, dynamodb:PutItem, dynamodb:UpdateItem], Resource: !GetAtt OrdersTable.Arn }
           - { Effect: Allow, Action: dynamodb:Query, Resource: !Sub '${OrdersTable.Arn}/index/by_account' }
           # producer.yaml creates the log group, and fails if a log line has created it.
           - { Effect: Deny, Action: logs:CreateLogGroup, Resource: '*' }

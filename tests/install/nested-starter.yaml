@@ -59,7 +59,7 @@ Resources:
     Metadata: { BuildMethod: rust-cargolambda, BuildProperties: { Binary: charge-order } }
     Properties:
       Environment: { Variables: { CONSUMER_NAME: charge-order, ACCOUNTS_TABLE: !Ref AccountsTable } }
-      Policies: { Statement: [{ Effect: Allow, Action: [dynamodb:GetItem, dynamodb:UpdateItem], Resource: !GetAtt AccountsTable.Arn }] }
+      Policies: { Statement: [{ Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem, dynamodb:UpdateItem], Resource: !GetAtt AccountsTable.Arn }] }
   ChargeOrder:
     Type: AWS::Serverless::Application
     Properties:

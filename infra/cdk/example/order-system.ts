@@ -140,10 +140,10 @@ export class OrderSystem extends Stack {
       },
     });
     outbox.grantWrite(api, { source: 'order-api' });
-    allow(api, 'dynamodb:PutItem', orders.tableArn, {
-      'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': ['TransactWriteItems'] },
-    });
-    for (const table of [accounts, stock]) allow(api, 'dynamodb:ConditionCheckItem', table.tableArn);
+    for (const action of ['dynamodb:PutItem', 'dynamodb:UpdateItem']) {
+      allow(api, action, orders.tableArn, { 'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': ['TransactWriteItems'] } });
+    }
+    for (const table of [accounts, stock, orders, orderStatus]) allow(api, 'dynamodb:ConditionCheckItem', table.tableArn);
     for (const table of [orders, orderStatus]) allow(api, 'dynamodb:GetItem', table.tableArn);
     // A client's Idempotency-Key is an inbox key.
     allow(api, 'dynamodb:PutItem', inboxTable.tableArn, {

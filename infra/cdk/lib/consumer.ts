@@ -230,11 +230,16 @@ const OUTSIDE_TRANSACTION = {
   insert: ['GetItem', 'PutItem'],
   change: ['GetItem', 'UpdateItem'],
 };
+/** A commit checks the items that its handler has read, and sends a put of such an item as an update. */
 const INSIDE_TRANSACTION = {
-  put: ['PutItem'],
+  get: ['ConditionCheckItem'],
+  put: ['PutItem', 'UpdateItem'],
   update: ['UpdateItem'],
   delete: ['DeleteItem'],
   check: ['ConditionCheckItem'],
+  upsert: ['ConditionCheckItem'],
+  insert: ['UpdateItem', 'ConditionCheckItem'],
+  change: ['ConditionCheckItem'],
 };
 
 /** A function that applies every event exactly once, with its queue and its tables. */
@@ -335,7 +340,7 @@ export class Consumer extends Construct {
    * @example billing.grantEffects(accounts, 'update')
    */
   grantEffects(table: dynamodb.ITable, ...operations: Operation[]): void {
-    const wanted = operations.length ? operations : (['get', 'put', 'update', 'delete', 'check'] as const);
+    const wanted = operations.length ? operations : (['put', 'update', 'delete', 'get'] as const);
     const actions = (of: Record<string, string[]>) => [...new Set(wanted.flatMap((operation) => of[operation] ?? []))];
     const [outside, inside] = [actions(OUTSIDE_TRANSACTION), actions(INSIDE_TRANSACTION)];
     if (outside.length) allowTable(this.function, outside, table);

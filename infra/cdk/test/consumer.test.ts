@@ -206,6 +206,7 @@ test('effects are allowed in transactions, and single writes only where they are
   consumer.grantEffects(new dynamodb.Table(stack, 'Accounts', { partitionKey }));
   consumer.grantEffects(new dynamodb.Table(stack, 'Status', { partitionKey }), 'upsert');
   consumer.grantEffects(new dynamodb.Table(stack, 'Points', { partitionKey }), 'change');
+  consumer.grantEffects(new dynamodb.Table(stack, 'Stock', { partitionKey }), 'get', 'put');
   const policies = Object.values(Template.fromStack(stack).findResources('AWS::IAM::Policy'));
   const statements = policies.flatMap(({ Properties }) => Properties.PolicyDocument.Statement);
   const rights = (table: string) =>
@@ -217,7 +218,10 @@ test('effects are allowed in transactions, and single writes only where they are
     ['dynamodb:GetItem', undefined],
     [writes, { 'dynamodb:EnclosingOperation': ['TransactWriteItems'] }],
   ]);
-  for (const table of ['Status', 'Points']) deepEqual(rights(table), [[['dynamodb:GetItem', 'dynamodb:UpdateItem'], undefined]]);
+  const check = ['dynamodb:ConditionCheckItem', { 'dynamodb:EnclosingOperation': ['TransactWriteItems'] }];
+  for (const table of ['Status', 'Points']) deepEqual(rights(table), [[['dynamodb:GetItem', 'dynamodb:UpdateItem'], undefined], check]);
+  // A commit checks what was read, and sends its put as an update.
+  deepEqual(rights('Stock').flatMap(([actions]) => actions), ['GetItem', 'ConditionCheckItem', 'PutItem', 'UpdateItem'].map((each) => `dynamodb:${each}`));
 });
 
 test('only AWS services and the named roles can send to the queues', () => {

@@ -5,6 +5,7 @@ cfn-lint loads the rules that this module imports: `cfn-lint --append-rules once
 
 # ruff: noqa: F401
 from .alarms import alarm_namespace, missing_alarms, sweeper_alarm
+from .commits import read_permissions
 from .consumers import call_timeout, consumer_permissions
 from .cycles import circular_dependencies
 from .logs import log_groups

@@ -8,7 +8,11 @@ from typing import Any
 from .values import Json, as_dict, as_list
 
 # What the policy templates of SAM allow.
-SAM_POLICIES = {"DynamoDBReadPolicy": "dynamodb:GetItem", "DynamoDBWritePolicy": "dynamodb:PutItem", "DynamoDBCrudPolicy": "dynamodb:*"}
+SAM_POLICIES = {
+    "DynamoDBReadPolicy": ["dynamodb:GetItem"],
+    "DynamoDBWritePolicy": ["dynamodb:PutItem", "dynamodb:UpdateItem"],
+    "DynamoDBCrudPolicy": ["dynamodb:*"],
+}
 
 
 def statements(value: Any) -> list[Json]:

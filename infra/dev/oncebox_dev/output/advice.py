@@ -1,4 +1,4 @@
-"""Names the parameter of a nested application that cures a failure. Errors of IAM and of the library cannot know these parameters."""
+"""Names the parameter or the policy in the template that cures a failure. Errors of IAM and of the library cannot know these places."""
 
 import json
 import re
@@ -55,7 +55,11 @@ class Advice:
     def _for_table(self, caller: str, action: str, table: str, owners: str) -> str | None:
         home, function = self._find(caller)
         application, logical_id = self._find(table)
-        if home or not application or not owners:
+        if home or not function or not logical_id:
+            return None
+        if not application:
+            return f"allow {action} on {logical_id} in {self._policies(function)}" + (f", for the keys of {owners}" if owners else "")
+        if not owners:
             return None
         if logical_id in ("OutboxTable", "TimersTable") and action in ("dynamodb:PutItem", "dynamodb:DeleteItem"):
             if own := self._application_of(function, "Emits"):
@@ -101,6 +105,12 @@ class Advice:
     def _application_of(self, function: str, parameter: str) -> str | None:
         own = (name for name in self._template.nested if self._arguments(name).get("Function") == {"Ref": function})
         return next((name for name in own if self._has(name, parameter)), None)
+
+    def _policies(self, function: str) -> str:
+        resource = ("Resources", function)
+        place = self._template.place_of(*((*resource, "Properties", each) for each in ("Role", "Policies")), resource)
+        has_role = "Role" in self._template.body["Resources"][function]["Properties"]
+        return f"the {'Role' if has_role else 'Policies'} of {function} ({place})"
 
     def _parameter(self, application: str, parameter: str) -> str:
         resource = ("Resources", application)

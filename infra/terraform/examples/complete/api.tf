@@ -14,9 +14,9 @@ module "order_api_function" {
   })
 
   permissions = [
-    { actions = ["dynamodb:PutItem"], resource = local.table.orders.arn, in_transaction = true },
-    { actions = ["dynamodb:GetItem"], resource = local.table.orders.arn },
-    { actions = ["dynamodb:GetItem"], resource = local.table.order-status.arn },
+    { actions = ["dynamodb:PutItem", "dynamodb:UpdateItem"], resource = local.table.orders.arn, in_transaction = true },
+    { actions = ["dynamodb:GetItem", "dynamodb:ConditionCheckItem"], resource = local.table.orders.arn },
+    { actions = ["dynamodb:GetItem", "dynamodb:ConditionCheckItem"], resource = local.table.order-status.arn },
     { actions = ["dynamodb:ConditionCheckItem"], resource = local.table.accounts.arn },
     { actions = ["dynamodb:ConditionCheckItem"], resource = local.table.stock.arn },
   ]

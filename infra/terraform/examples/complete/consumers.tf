@@ -14,7 +14,7 @@ module "billing_function" {
   })
 
   permissions = [
-    { actions = ["dynamodb:GetItem"], resource = local.table.charges.arn },
+    { actions = ["dynamodb:GetItem", "dynamodb:ConditionCheckItem"], resource = local.table.charges.arn },
     { actions = ["dynamodb:PutItem", "dynamodb:UpdateItem"], resource = local.table.charges.arn, in_transaction = true },
     { actions = ["dynamodb:UpdateItem"], resource = local.table.accounts.arn, in_transaction = true },
   ]
@@ -45,7 +45,7 @@ module "inventory_function" {
   })
 
   permissions = [
-    { actions = ["dynamodb:GetItem"], resource = local.table.stock.arn },
+    { actions = ["dynamodb:GetItem", "dynamodb:ConditionCheckItem"], resource = local.table.stock.arn },
     { actions = ["dynamodb:UpdateItem"], resource = local.table.stock.arn, in_transaction = true },
   ]
 }
@@ -144,7 +144,7 @@ module "order_projection_function" {
   })
 
   permissions = [
-    { actions = ["dynamodb:GetItem", "dynamodb:UpdateItem"], resource = local.table.order-status.arn },
+    { actions = ["dynamodb:GetItem", "dynamodb:ConditionCheckItem", "dynamodb:UpdateItem"], resource = local.table.order-status.arn },
   ]
 }
 

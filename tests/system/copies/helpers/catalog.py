@@ -34,7 +34,10 @@ HISTORY = """
     Metadata: { BuildMethod: rust-cargolambda, BuildProperties: { Binary: product_history } }
     Properties:
       Environment: { Variables: { CONSUMER_NAME: history, HISTORY_TABLE: !Ref HistoryTable } }
-      Policies: { Statement: [{ Effect: Allow, Action: [dynamodb:GetItem, dynamodb:UpdateItem], Resource: !GetAtt HistoryTable.Arn }] }
+      Policies:
+        Statement:
+          - { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem, dynamodb:UpdateItem],
+              Resource: !GetAtt HistoryTable.Arn }
   History:
     Type: AWS::Serverless::Application
     Properties:

@@ -27,7 +27,10 @@ PAYMENTS = """
           ACCOUNTS_TABLE: !Ref AccountsTable
           PAYMENT_URL: PROVIDER
           PENDING_CALLS_TABLE: !GetAtt Tables.Outputs.PendingCallsTable
-      Policies: { Statement: [{ Effect: Allow, Action: [dynamodb:GetItem, dynamodb:UpdateItem], Resource: !GetAtt AccountsTable.Arn }] }
+      Policies:
+        Statement:
+          - { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem, dynamodb:UpdateItem],
+              Resource: !GetAtt AccountsTable.Arn }
   Payments:
     Type: AWS::Serverless::Application
     Properties:
