@@ -129,17 +129,20 @@ fn a_get_route_that_commits_loses_no_update() {
 
 /// A GET route can read a whole table. Before `Commit`, nothing shows that it will write.
 #[test]
-fn a_get_request_remembers_no_read_before_its_commit_is_extracted() {
+fn a_get_request_remembers_only_checked_reads_before_its_commit_is_extracted() {
     let route = async |reads: Reads, State(orders): State<Table>, request: axum::extract::Request| {
-        let order = plus_one(&reads, &orders).await;
+        let table = if request.headers().contains_key("x-unchecked") { orders.unchecked() } else { orders.clone() };
+        let order = plus_one(&reads, &table).await;
         let commit = Commit::from_request_parts(&mut request.into_parts().0, &()).await.unwrap();
         let set = async |_| Ok((Transaction::new().apply(orders.item("o-1").set("quantity", order.quantity)), ()));
         commit.key_optional().run(set).await
     };
-    for (method, status) in [("GET", 200), ("POST", 503)] {
+    for (method, header, status) in
+        [("GET", "x-unchecked", 200), ("GET", "x-checked", 503), ("POST", "x-unchecked", 503)]
+    {
         with_order(Router::new().route("/redeem", get(route).post(route)))
             .before_commit(|memory| memory.put_value("orders", json!({ "id": "o-1", "quantity": 5 })))
-            .when_requested(HttpRequest::new(method, "/redeem"))
+            .when_requested(HttpRequest::new(method, "/redeem").header(header, "1"))
             .then_status(status);
     }
 }
@@ -153,7 +156,7 @@ fn a_change_between_two_reads_of_a_wide_item_loses_no_update() {
         order
     }
     async fn read(reads: &Reads, orders: &Table) -> u64 {
-        reads.get_item::<Value>(orders, "o-1").await.unwrap().unwrap()["quantity"].as_u64().unwrap()
+        reads.get_item::<Value>(&orders.unchecked(), "o-1").await.unwrap().unwrap()["quantity"].as_u64().unwrap()
     }
     let before = async |commit: Commit, reads: Reads, State(orders): State<Table>| {
         let first = read(&reads, &orders).await;

@@ -23,7 +23,7 @@ struct Line {
 }
 
 fn app() -> Table {
-    Table::new("app", ["order", "position"])
+    Table::new("app", ["order", "position"]).unchecked()
 }
 
 fn lines(list: List) -> List {
@@ -95,7 +95,7 @@ fn only_kept_rows_exceed_the_limit_of_all() {
         [([note(1), line(2), note(3)], &[][..]), ([line(1), line(2), note(3)], &["argument-ignored"])]
     {
         let decide = async |reads: Reads| {
-            reads.all::<Line>(lines(app().unchecked().scan()).limit(1)).await?;
+            reads.all::<Line>(lines(app().scan()).limit(1)).await?;
             Ok::<_, Error>((Transaction::new().apply(app().put(line(9))), ()))
         };
         let api = given(rows).producer(|kit| kit.outbox());

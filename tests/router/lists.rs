@@ -81,7 +81,7 @@ fn the_items_of_a_consistent_list_are_guarded_when_they_are_written() {
     let lines = Table::new("lines", ["order", "position"]);
     let line = |quantity: u32| json!({ "order": "o-1", "position": 1, "quantity": quantity });
     let double = async |reads: Reads| {
-        let line: Value = reads.all(lines.list("o-1")).await?.remove(0);
+        let line: Value = reads.all(lines.unchecked().list("o-1")).await?.remove(0);
         let write = lines.item(("o-1", 1)).set("quantity", line["quantity"].as_u64().unwrap() * 2);
         Ok::<_, Error>((Transaction::new().apply(write), ()))
     };

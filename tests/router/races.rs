@@ -39,7 +39,7 @@ struct Row {
 
 fn rows(is_checked: bool) -> Table {
     let rows = Table::new("rows", ["pk", "sk"]);
-    if is_checked { rows.checked() } else { rows }
+    if is_checked { rows } else { rows.unchecked() }
 }
 
 async fn read(reads: &Reads, rows: &Table, id: &str) -> Result<Row, HandlerError> {
@@ -117,7 +117,7 @@ async fn archive(commit: Commit, State(code): State<Code>) -> Response {
         if code.is_checked[1] {
             read(&reads, &rows, "team").await?;
         }
-        if !reads.all::<Row>(rows.list("team").begins_with("member#")).await?.is_empty() {
+        if !reads.all::<Row>(rows.unchecked().list("team").begins_with("member#")).await?.is_empty() {
             return Err(ApiError::new(409, "the team has members"));
         }
         Ok((Transaction::new().apply(rows.item(("team", "-")).set("is_off", true)), ()))

@@ -237,7 +237,7 @@ fn a_member_whose_other_item_is_throttled_fails_alone() {
 #[test]
 fn a_sale_ends_in_few_transactions_when_the_stock_is_gone() {
     async fn sell(event: Message<Moved>, reads: Reads) -> Result<Effects, HandlerError> {
-        let stock: Value = reads.get_item(&accounts(), "stock").await?.unwrap();
+        let stock: Value = reads.get_item(&accounts().unchecked(), "stock").await?.unwrap();
         if stock["paid"] == 0 {
             return Ok(Effects::new());
         }

@@ -173,7 +173,7 @@ fn the_events_of_a_message_fold_in_their_order() {
         let log = Table::new("accounts", ["id"]).folding();
         let id = if event.account.starts_with('_') { "other" } else { "log" };
         let before = reads
-            .get_item::<Value>(&log, "log")
+            .get_item::<Value>(&log.unchecked(), "log")
             .await?
             .map_or(String::new(), |log| log["text"].as_str().unwrap().to_owned());
         Ok::<_, HandlerError>(Effects::new().apply(log.item(id).set("text", before + &event.account)))
@@ -216,7 +216,7 @@ fn any_writes_of_a_folding_table_have_the_result_of_one_after_the_other() {
     let handle = async |event: Message<Payment>, reads: Reads| {
         let (mut rng, table) = (Rng::with_seed(event.account.parse()?), accounts().folding());
         if rng.u8(..3) == 0 {
-            reads.get_item::<Value>(&table, "a").await?;
+            reads.get_item::<Value>(&table.unchecked(), "a").await?;
         }
         Ok::<_, HandlerError>(
             Effects::new().apply_or(random_write(&table, &mut rng), OnConditionFailed::Permanent("false".into())),
@@ -250,7 +250,7 @@ fn any_writes_of_a_folding_table_have_the_result_of_one_after_the_other() {
 #[test]
 fn a_sale_whose_stock_has_shrunk_sells_the_rest() {
     let sell = async |_: Message<Payment>, reads: Reads| {
-        let article: Value = reads.get_item(&accounts(), "a").await?.unwrap();
+        let article: Value = reads.get_item(&accounts().unchecked(), "a").await?.unwrap();
         let take = accounts().item("a").subtract("paid", 1).leaving_at_least(0);
         Ok::<_, HandlerError>(if article["paid"] == 0 { Effects::new() } else { Effects::new().apply(take) })
     };

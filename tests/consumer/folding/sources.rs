@@ -1,4 +1,6 @@
 //! However a handler reads, it sees the earlier events of its message, and those that share its item in its batch.
+//!
+//! The tables are unchecked, because most of these reads would otherwise stop the commit.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,11 +31,11 @@ struct Account {
 }
 
 fn accounts() -> Table {
-    Table::new("accounts", ["id"])
+    Table::new("accounts", ["id"]).unchecked()
 }
 
 fn seats() -> Table {
-    Table::new("seats", ["show", "seat"])
+    Table::new("seats", ["show", "seat"]).unchecked()
 }
 
 /// Reads each word as an event.
@@ -193,7 +195,7 @@ impl Way {
             }
             Self::Database => paid_of(database.get("accounts", key()).await?),
             Self::Store => paid_of(database.store().get("accounts", key()).await?),
-            Self::KeptReads => paid_of(Reads::new(database.clone()).get(&Table::new("accounts", ["id"]).unchecked(), key()).await?),
+            Self::KeptReads => paid_of(Reads::new(database.clone()).get(&accounts, key()).await?),
             Self::OwnClient => {
                 tokio::time::sleep(Duration::from_millis(1)).await;
                 paid_of(memory.item("accounts", ["a"]))

@@ -332,7 +332,7 @@ async fn rename_beside(steps: &[&str], read_at: u64) -> Value {
     let rename = async |_: Message<()>, reads: Reads| {
         // Only a handler that awaits nothing but its `Reads` can run on a copy, so this slow read is its pause.
         reads.get_item::<Exists>(&folding(), 'D').await?;
-        let mut account: Value = reads.get_item(&folding(), 'A').await?.unwrap();
+        let mut account: Value = reads.get_item(&folding().unchecked(), 'A').await?.unwrap();
         account["name"] = json!("new");
         Ok::<_, HandlerError>(Effects::new().apply(folding().put(account)))
     };

@@ -105,8 +105,11 @@ fn config(window: &'static str, raised: &'static str) -> Result<Config, String> 
 async fn a_long_window_counts_for_the_events_after_it_was_raised() {
     let tables = Tables::new();
     // The clock starts on 15 January 2027. The window was raised a second time, without changing the setting.
-    let consumer =
-        tables.builder(90).config(&config("400", "201 since 2027-01-15").unwrap()).on(handle).build().unwrap();
+    let consumer = Consumer::new("payments", tables.1.clone())
+        .config(&config("400", "201 since 2027-01-15").unwrap())
+        .on(handle)
+        .build()
+        .unwrap();
     let (same_day, next_day) = (tables.1.now(), tables.1.now() + DAY);
     tables.wait(150).await;
     assert_eq!(tables.verdict(&consumer, &event("1", same_day)).await, "too_old");

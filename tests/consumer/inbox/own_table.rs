@@ -84,7 +84,11 @@ fn an_item_without_its_sort_key_is_not_taken_for_a_row_of_format_1() {
 
 #[test]
 fn settings_keep_the_attribute_names_of_the_same_table() {
-    let config = Config::read(&mut Reader::new(|name| (name == "INBOX_TABLE").then(|| "app".to_owned())));
+    let config = Config::read(&mut Reader::new(|name| match name {
+        "INBOX_TABLE" => Some("app".to_owned()),
+        "QUARANTINE_TABLE" => Some("quarantine".to_owned()),
+        _ => None,
+    }));
     let scenario = given()
         .table("app", ["PK", "SK"])
         .consumer(|kit| builder(kit).inbox_in(app()).config(&config).on(handle).build());

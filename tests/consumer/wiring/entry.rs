@@ -15,7 +15,6 @@ use oncebox::time::Deadline;
 use oncebox_testing::{
     MemoryPublisher, MemoryStore, ScriptedTransport, SqsBatch, aws_config, database, item, number, text,
 };
-use oncebox_tests::Capture;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -314,12 +313,11 @@ async fn an_inbox_that_is_named_by_the_settings_and_again_in_the_code_is_opened_
 }
 
 #[test]
-fn settings_that_replace_the_value_of_a_setter_are_logged() {
-    let (logs, _guard) = Capture::start("info");
+fn settings_that_replace_the_value_of_a_setter_stop_the_start() {
     let config = consumer::Config::read(&mut reader(&[&TABLES, &[("MAX_RECEIVE_COUNT", "1000")]]));
-    let new = || Consumer::new("c", database(MemoryStore::new()));
-    drop(new().inbox("inbox").config(&config).retry_window(Duration::from_secs(60)));
-    assert_eq!(logs.text(), "");
-    drop(new().retry_window(Duration::from_secs(60)).quarantine("other").config(&config));
-    assert!(logs.text().contains("call .retry_window(…) after") && logs.text().contains(".quarantine(…)"));
+    let new = || Consumer::new("c", database(MemoryStore::new())).on(crate::fixture::handle);
+    new().inbox("inbox").config(&config).retry_window(Duration::from_secs(3600)).build().unwrap();
+    let replaced = new().retry_window(Duration::from_secs(60)).quarantine("other").config(&config);
+    let error = replaced.build().unwrap_err().to_string();
+    assert!(error.contains("call .retry_window(…) after") && error.contains(".quarantine(…)"), "{error}");
 }

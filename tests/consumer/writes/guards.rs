@@ -103,7 +103,7 @@ fn the_fields_of_a_struct_are_guarded_also_if_they_are_missing() {
 #[test]
 fn a_map_guards_what_the_item_has_and_what_the_write_sets() {
     async fn flag(reads: Reads) -> Result<Effects, HandlerError> {
-        reads.get_item::<Value>(&accounts(), "a").await?;
+        reads.get_item::<Value>(&accounts().unchecked(), "a").await?;
         Ok(Effects::new().apply(accounts().item("a").set("flag", true)))
     }
     assert_eq!(runs(given(), flag, pays_ten).0, 2);
@@ -112,9 +112,9 @@ fn a_map_guards_what_the_item_has_and_what_the_write_sets() {
 }
 
 #[test]
-fn a_floor_replaces_the_guard_of_its_attribute() {
+fn a_floor_replaces_the_guard_of_an_attribute_that_was_read_unchecked() {
     async fn take(reads: Reads) -> Result<Effects, HandlerError> {
-        read(&reads, "a").await?;
+        reads.get_item::<Account>(&accounts().unchecked(), "a").await?;
         Ok(Effects::new().apply(accounts().item("a").subtract("paid", 1).leaving_at_least(0)))
     }
     assert_eq!(runs(given(), take, pays_ten).0, 1);
@@ -126,19 +126,9 @@ fn a_floor_replaces_the_guard_of_its_attribute() {
 }
 
 #[test]
-fn an_item_that_is_only_read_is_guarded_on_request() {
-    async fn copy<const CHECKS: bool>(reads: Reads) -> Result<Effects, HandlerError> {
-        let effects = Effects::new().apply(accounts().item("b").set("paid", read(&reads, "a").await?.paid));
-        Ok(if CHECKS { effects.apply(accounts().item("a")) } else { effects })
-    }
-    runs(given(), copy::<false>, pays_ten).1.then_item("accounts", ["b"], paid(0));
-    runs(given(), copy::<true>, pays_ten).1.then_item("accounts", ["b"], paid(10));
-}
-
-#[test]
 fn the_items_of_a_list_are_guarded() {
     async fn double(reads: Reads) -> Result<Effects, HandlerError> {
-        let found: Vec<Account> = reads.all(accounts().list("a")).await?;
+        let found: Vec<Account> = reads.all(accounts().unchecked().list("a")).await?;
         Ok(Effects::new().apply(accounts().item("a").set("paid", found[0].paid * 2)))
     }
     runs(given(), double, pays_ten).1.then_item("accounts", ["a"], paid(20));
@@ -147,21 +137,21 @@ fn the_items_of_a_list_are_guarded() {
 #[test]
 fn a_list_of_a_table_without_a_sort_key_guards_the_put_of_the_sdk() {
     async fn double(reads: Reads) -> Result<Effects, HandlerError> {
-        let account: Account = reads.all(accounts().list("a")).await?.remove(0);
+        let account: Account = reads.all(accounts().unchecked().list("a")).await?.remove(0);
         Ok(Effects::new().write(sdk_put("accounts", &Account { paid: account.paid * 2, ..account })))
     }
     runs(given(), double, pays_ten).1.then_item("accounts", ["a"], paid(20));
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_items_of_an_index_and_reads_that_a_program_keeps_guard_nothing() {
+async fn unchecked_items_of_an_index_and_of_reads_that_a_program_keeps_guard_nothing() {
     let memory = MemoryStore::new().table("accounts", ["id"]).index("accounts", "notes", ["note"]);
     memory.put_value("accounts", json!({"id": "a", "paid": 0, "note": "n"}));
     let outbox = Outbox::new(database(memory.clone()), "outbox", "/test");
     let kept = outbox.run(async |reads| Ok::<_, HandlerError>((Transaction::new(), reads))).await.unwrap();
     let decide = async |reads: Reads| {
-        reads.all::<Value>(accounts().list("n").index("notes", ["note"])).await?;
-        let before = read(&kept, "a").await?.paid;
+        reads.all::<Value>(accounts().unchecked().list("n").index("notes", ["note"])).await?;
+        let before = kept.get_item::<Account>(&accounts().unchecked(), "a").await?.unwrap().paid;
         set(&memory, "paid", number(before + 1));
         Ok::<_, HandlerError>((Transaction::new().apply(accounts().item("a").set("seen", true)), before))
     };
@@ -193,7 +183,7 @@ fn a_false_guard_outranks_every_condition_however_often_it_is_false() {
 fn a_false_condition_keeps_its_meaning_if_a_set_has_only_another_order() {
     let tags = |tags: [&str; 2]| AttributeValue::Ss(tags.map(str::to_owned).into());
     let handle = async |_: Message<Payment>, reads: Reads| {
-        reads.get(&Table::new("accounts", ["id"]).unchecked(), "a").await?;
+        reads.get(&accounts().unchecked(), "a").await?;
         let write = accounts().item("a").set("paid", 1).if_eq("paid", 5);
         Ok::<_, HandlerError>(Effects::new().apply_or(write, OnConditionFailed::Stale))
     };
@@ -207,7 +197,7 @@ fn a_false_condition_keeps_its_meaning_if_a_set_has_only_another_order() {
 #[test]
 fn a_guard_that_is_too_long_is_left_out_with_a_warning() {
     async fn touch(reads: Reads) -> Result<Effects, HandlerError> {
-        reads.get(&Table::new("accounts", ["id"]).unchecked(), "a").await?;
+        reads.get(&accounts().unchecked(), "a").await?;
         Ok(Effects::new().apply(accounts().item("a").set("seen", true)))
     }
     let (logs, _guard) = Capture::start("warn");
@@ -360,7 +350,7 @@ fn a_false_guard_on_an_item_with_many_attributes_runs_the_handler_again() {
     let wide = (0..150).map(|name| (format!("n{name}"), number(0)));
     let wide = wide.chain(item([("id", text("a")), ("paid", number(0))])).collect();
     let count = |reads: Reads| async move {
-        let account: Value = reads.get_item(&accounts(), "a").await?.unwrap();
+        let account: Value = reads.get_item(&accounts().unchecked(), "a").await?.unwrap();
         let set = accounts().item("a").set("paid", account["paid"].as_u64().unwrap() + 1);
         Ok(Effects::new().apply_or(set.if_exists(), OnConditionFailed::Stale))
     };
@@ -377,7 +367,7 @@ fn consumer_of<F: Future<Output = Result<Effects, HandlerError>> + Send + 'stati
 #[test]
 fn a_false_condition_keeps_its_meaning_beside_a_true_guard_or_an_addition_to_none() {
     let both = |reads: Reads| async move {
-        reads.get_item::<Value>(&accounts(), "a").await?;
+        reads.get_item::<Value>(&accounts().unchecked(), "a").await?;
         Ok(Effects::new()
             .apply(accounts().item("a").add("paid", 1))
             .write_or(sdk_action(pay("missing")?), OnConditionFailed::Stale))
@@ -390,7 +380,7 @@ fn a_false_condition_keeps_its_meaning_beside_a_true_guard_or_an_addition_to_non
 #[test]
 fn a_false_condition_keeps_its_meaning_if_the_guard_is_left_out() {
     let replace = |reads: Reads| async move {
-        let mut account: Value = reads.get_item(&accounts(), "a").await?.unwrap();
+        let mut account: Value = reads.get_item(&accounts().unchecked(), "a").await?.unwrap();
         (0..200).for_each(|name| account[format!("n{name}")] = json!(0));
         Ok(Effects::new().apply_or(accounts().put(account).if_eq("paid", 5), OnConditionFailed::Stale))
     };
@@ -400,7 +390,7 @@ fn a_false_condition_keeps_its_meaning_if_the_guard_is_left_out() {
 #[test]
 fn the_nested_names_of_an_update_take_no_room_in_its_guard() {
     let count = |reads: Reads| async move {
-        let account: Value = reads.get_item(&accounts(), "a").await?.unwrap();
+        let account: Value = reads.get_item(&accounts().unchecked(), "a").await?.unwrap();
         let paths: Vec<_> = (0..150).map(|name| format!("seats.#n{name}")).collect();
         let update = Update::builder()
             .table_name("accounts")
@@ -437,7 +427,7 @@ fn an_addition_to_none_loses_no_update() {
 #[test]
 fn an_addition_to_none_is_refused_if_its_conditions_leave_no_room_to_protect_it() {
     let add = |reads: Reads| async move {
-        reads.get_item::<Value>(&accounts(), "a").await?;
+        reads.get_item::<Value>(&accounts().unchecked(), "a").await?;
         Ok(Effects::new().apply(with_conditions(accounts().item("a").add("paid", 1), 150)))
     };
     consumer_of(with_none(), add).when(payment("a", Pay)).then_verdicts(["permanent"]);

@@ -109,7 +109,8 @@ fn race(club: fn() -> Club, steps: [&'static str; 2], check: fn(usize, &Value)) 
     given(&club()).strict().system().function(wire, ["Step"]).crash_at_every_request().run(|run| {
         steps.into_iter().for_each(|how| run.publish(step(how)));
         run.settle();
-        check(members(run.kit().memory()), &run.item(club().teams.name(), club().team));
+        let rows = run.items(club().teams.name());
+        check(members(run.kit().memory()), rows.iter().find(|row| row["sk"] == club().team["sk"]).unwrap());
     });
 }
 
@@ -153,7 +154,9 @@ fn a_commit_that_only_lists_checks_the_number_and_the_existence_of_the_parent() 
 #[test]
 fn an_unchecked_list_needs_no_parent() {
     let scenario = consumer(given(&two_tables()).strict(), two_tables()).when(step("count unchecked")).then_applied();
-    assert!(scenario.kit().store().calls().iter().all(|call| call.operation != Operation::Get));
+    assert!(
+        scenario.kit().store().calls().iter().all(|call| call.operation != Operation::Get || call.table != "teams")
+    );
 }
 
 #[test]

@@ -70,7 +70,7 @@ fn a_long_number_stays_a_number_in_a_type_that_takes_any_value() {
         _: Message<Payment>,
         reads: Reads,
     ) -> Result<Effects, HandlerError> {
-        let account: Option<T> = reads.get_item(&Table::new("accounts", ["id"]), "a").await?;
+        let account: Option<T> = reads.get_item(&accounts().unchecked(), "a").await?;
         Ok(Effects::new().write(sdk_put("accounts", &account.unwrap())))
     }
     for scenario in [
@@ -126,7 +126,7 @@ fn a_decimal_is_ordered_as_a_number_also_if_it_is_stored_as_a_string() {
                     let write = pay(table.clone(), price);
                     async move {
                         if reads_first {
-                            reads.get_item::<Value>(&accounts(), "a").await?;
+                            reads.get_item::<Value>(&accounts().unchecked(), "a").await?;
                         }
                         Ok::<_, HandlerError>(Effects::new().apply_or(write, OnConditionFailed::Stale))
                     }
@@ -183,7 +183,7 @@ fn folded_removals_give_the_result_of_one_after_the_other() {
             "remove" => effects.apply(item.remove("note")),
             "delete" => effects.apply(item.delete()),
             _ => {
-                let is_found = reads.get_item::<Value>(&table, "new").await?.is_some();
+                let is_found = reads.get_item::<Value>(&table.unchecked(), "new").await?.is_some();
                 effects.apply(item.remove("other")).apply(table.item("a").add("paid", u32::from(is_found)))
             }
         })

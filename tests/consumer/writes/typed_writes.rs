@@ -145,7 +145,7 @@ fn every_read_is_equally_exact() {
     }
     async fn read(_: Message<Payment>, reads: Reads) -> Result<Effects, HandlerError> {
         assert_eq!(reads.get_item(&accounts(), "long").await?, expected());
-        assert_eq!(reads.all(accounts().list("long")).await?.pop(), expected());
+        assert_eq!(reads.all(accounts().unchecked().list("long")).await?.pop(), expected());
         Ok(Effects::new())
     }
     let stored = item([("id", text("long")), ("paid", number(LONG)), ("large", number(1_u128 << 100))]);

@@ -34,15 +34,15 @@ async fn book(reads: &Reads, gates: &Table) -> Result<Effects, HandlerError> {
 }
 
 async fn book_without_check(_: Message<Value>, reads: Reads) -> Result<Effects, HandlerError> {
-    book(&reads, &data()).await
+    book(&reads, &data().unchecked()).await
 }
 
 async fn book_with_check(_: Message<Value>, reads: Reads) -> Result<Effects, HandlerError> {
-    Ok(book(&reads, &data()).await?.apply(data().item("gate")))
+    Ok(book(&reads, &data().unchecked()).await?.apply(data().item("gate")))
 }
 
 async fn book_by_checked_table(_: Message<Value>, reads: Reads) -> Result<Effects, HandlerError> {
-    book(&reads, &data().checked()).await
+    book(&reads, &data()).await
 }
 
 #[derive(Debug, Clone, Copy)]

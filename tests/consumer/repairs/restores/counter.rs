@@ -45,7 +45,7 @@ fn data() -> Table {
 }
 
 async fn stock(reads: &Reads) -> Result<i64, HandlerError> {
-    Ok(reads.get_item::<Stock>(&data(), "stock").await?.map_or(0, |stock| stock.n))
+    Ok(reads.get_item::<Stock>(&data().unchecked(), "stock").await?.map_or(0, |stock| stock.n))
 }
 
 pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, HandlerError> {

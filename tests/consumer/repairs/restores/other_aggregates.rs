@@ -35,7 +35,7 @@ async fn run_step(event: Message<Step>, reads: Reads) -> Result<Effects, Handler
             let invoice = Paid { account: fastrand::u64(..).to_string() };
             return Ok(Effects::new().apply(data.item(to).set("invoice", &invoice.account)).emit(invoice));
         }
-        "list" => reads.all(data.list(from)).await?.pop(),
+        "list" => reads.all(data.unchecked().list(from)).await?.pop(),
         _ => reads.get_item(&data, from).await?,
     };
     let Some(row) = row else { return Err(HandlerError::transient("the item is missing")) };

@@ -75,7 +75,7 @@ async fn tag(order: Message<Value>) -> Result<Effects, HandlerError> {
 
 /// Emits what is left.
 async fn take(_: Message<Value>, reads: Reads) -> Result<Effects, HandlerError> {
-    let stock: Option<HashMap<String, Value>> = reads.get_item(&data(), "stock").await?;
+    let stock: Option<HashMap<String, Value>> = reads.get_item(&data().unchecked(), "stock").await?;
     Ok(Effects::new().apply(data().item("stock").subtract("n", 1)).emit(noted(&stock.unwrap()["n"])))
 }
 

@@ -82,7 +82,7 @@ async fn append(order: Order, reads: Reads) -> Result<Effects, HandlerError> {
 
 /// Calls `/void` instead of `/capture` if the item `voids` exists.
 async fn charge(order: Order, reads: Reads) -> Result<HttpCall, HandlerError> {
-    let voids: Option<Row> = reads.get_item(&data(), "voids").await?;
+    let voids: Option<Row> = reads.get_item(&data().unchecked(), "voids").await?;
     let request = Request::post(if voids.is_some() { "/void" } else { "/capture" }).json(&paid(&order))?;
     let call = match order["key"].as_bool() {
         Some(false) => HttpCall::not_idempotent(request, OnUnknown::SendAgain),
@@ -97,7 +97,7 @@ async fn charge(order: Order, reads: Reads) -> Result<HttpCall, HandlerError> {
 /// Sets `last` to the id of its event without reading it, if need be after a query, a delay or a call.
 async fn set(order: Order, reads: Reads) -> Result<Either<Effects, HttpCall>, HandlerError> {
     if !order["lists"].is_null() {
-        let _: Vec<Row> = reads.all(data().list("other")).await?;
+        let _: Vec<Row> = reads.all(data().unchecked().list("other")).await?;
     }
     wait(Duration::from_millis(order["delay"].as_u64().unwrap_or_default())).await;
     let id: i64 = order.id().parse().unwrap();
