@@ -146,10 +146,11 @@ fn of_consumer(consumer: &Consumer, scope: &Options) -> Vec<Concern> {
     }
     if let Some(conflicts) = consumer.conflicts.filter(|conflicts| *conflicts >= MANY_CONFLICTS) {
         let text = format!(
-            "{name} had {conflicts} conflicts in the last {RATE_MINUTES} minutes, because many of its events write one item"
+            "{name} had {conflicts} conflicts in the last {RATE_MINUTES} minutes, because many of its events write or check one item"
         );
-        let next = "change the item only with add or subtract of a Table, which share a transaction, and raise BatchSize to 100 \
-                    with a BatchingWindow of 1; see docs/how-to/busy-items.md";
+        let next = "the errors in its log name the table; read an item that may be out of date through table.unchecked(); change a \
+                    busy item only with add or subtract of a Table, which share a transaction, and raise BatchSize to 100 with a \
+                    BatchingWindow of 1; see docs/how-to/busy-items.md";
         concerns.push(Concern::warning(name, "busy item", text, next));
     }
     if let Some(last) = consumer.retrying.as_ref().filter(|_| !consumer.is_paused) {
