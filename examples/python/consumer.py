@@ -11,7 +11,7 @@ dynamodb = boto3.client("dynamodb")
 
 
 class UnknownEventType(Exception):
-    """Fails a message that has no handler yet, because acknowledging it would lose its event."""
+    """Fails a message whose type or version has no handler yet, because acknowledging it would lose its event."""
 
 
 def handler(batch: dict, context) -> dict:
@@ -20,7 +20,7 @@ def handler(batch: dict, context) -> dict:
     for message in batch["Records"]:
         try:
             event = json.loads(message["body"])
-            if event["type"] != "OrderPlaced":
+            if event["type"] != "OrderPlaced" or int(event.get("schemaversion", 1)) != 1:
                 raise UnknownEventType
             charge(event)
         except Exception as error:  # its text can contain the order

@@ -10,10 +10,10 @@ import type { Order } from "./producer.js";
 
 const dynamodb = new DynamoDBClient();
 
-type Event = { id: string; source: string; type: string; data: Order };
+type Event = { id: string; source: string; type: string; schemaversion?: string; data: Order };
 type Batch = { Records: { messageId: string; body: string }[] };
 
-/** Fails a message that has no handler yet, because acknowledging it would lose its event. */
+/** Fails a message whose type or version has no handler yet, because acknowledging it would lose its event. */
 class UnknownEventType extends Error {
   override name = "UnknownEventType";
 }
@@ -24,7 +24,7 @@ export async function handler(batch: Batch) {
   for (const { messageId, body } of batch.Records) {
     try {
       const event: Event = JSON.parse(body);
-      if (event.type !== "OrderPlaced") throw new UnknownEventType();
+      if (event.type !== "OrderPlaced" || Number(event.schemaversion ?? 1) !== 1) throw new UnknownEventType();
       await charge(event);
     } catch (error) {
       // Its message can contain the order.

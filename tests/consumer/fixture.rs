@@ -94,7 +94,7 @@ pub(crate) fn builder(kit: &Kit) -> Builder {
 }
 
 fn builder_on(database: Database) -> Builder {
-    Consumer::new("payments", database).inbox("inbox").quarantine("quarantine")
+    Consumer::new("payments", database).inbox("inbox").quarantine("quarantine").acknowledge_unhandled()
 }
 
 pub(crate) fn payment_consumer(kit: &Kit) -> Result<Consumer, BuildError> {

@@ -38,7 +38,7 @@ impl System {
     /// Starts a consumer without an inbox.
     pub(crate) fn builder(&self, name: &str) -> Builder {
         let outbox = Outbox::new(self.database.clone(), "outbox", "/test");
-        Consumer::new(name, self.database.clone()).quarantine("quarantine").outbox(outbox)
+        Consumer::new(name, self.database.clone()).quarantine("quarantine").outbox(outbox).acknowledge_unhandled()
     }
 
     pub(crate) fn deadline(&self) -> Deadline {

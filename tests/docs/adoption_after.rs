@@ -42,8 +42,8 @@ fn a_copy_is_credited_once() {
 mod own_main {
     use std::time::Duration;
 
-    use oncebox::consumer::Consumer;
-    use oncebox::inbox::InboxTable;
+    use oncebox::config::Reader;
+    use oncebox::consumer::{Config, Consumer};
 
     use super::{Table, credit, decode};
 
@@ -53,12 +53,12 @@ mod own_main {
         std::panic::set_hook(Box::new(oncebox::telemetry::log_panic));
         let aws = oncebox::aws::config().await;
         let app = Table::new("app", ["PK", "SK"]);
+        let mut settings = Reader::from_env();
+        let config = Config::read(&mut settings);
         let consumer = Consumer::with_state("credits", oncebox::aws::database(&aws), app)
-            .inbox_in(InboxTable::new("app").keys("PK", "SK").ttl("ttl"))
-            .quarantine("quarantine")
+            .config(&settings.finish(config)?)
             .decode(decode::json("/payments").id("/eventId").event_type("/kind"))
             .on_type("credited", credit)
-            .retry_unhandled()
             .build()?;
         let timeout = Duration::from_secs(60);
         let service = consumer.into_service().timeout(timeout);

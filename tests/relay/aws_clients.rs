@@ -226,6 +226,37 @@ async fn an_event_waits_until_its_event_bus_exists() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_relay_asks_for_its_event_bus_every_ten_seconds_and_keeps_its_answer_while_it_is_throttled() {
+    let (aws, error) = (oncebox_testing::ScriptedTransport::default(), Arc::new(std::sync::Mutex::new(None)));
+    let answer = Arc::clone(&error);
+    aws.always(move |request| {
+        let is_put = request.headers()["x-amz-target"].to_str().unwrap().ends_with("PutEvents");
+        match *answer.lock().unwrap() {
+            Some(code) if !is_put => oncebox::http::Response::new(400, format!(r#"{{"__type": "{code}"}}"#)),
+            _ => oncebox::http::Response::new(200, r#"{"Entries": [{"EventId": "1"}]}"#),
+        }
+    });
+    let mut fixture = Fixture::new();
+    let routes = r#"{"Standard": ["arn:aws:events:eu-central-1:1:event-bus/orders"]}"#.parse().unwrap();
+    let publisher = oncebox::aws::publisher(&oncebox_testing::aws_config(aws.clone()));
+    fixture.relay = Relay::new(fixture.database.clone(), publisher, "outbox", routes);
+
+    let (throttled, deleted) = (Some("ThrottlingException"), Some("ResourceNotFoundException"));
+    let steps =
+        [(0, None, true), (9, deleted, true), (60, throttled, true), (60, deleted, false), (60, throttled, false)];
+    for (number, (seconds, code, is_published)) in steps.into_iter().enumerate() {
+        *error.lock().unwrap() = code;
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        let id = format!("event{number}-1");
+        let mut row = fixture.row("Standard", &id);
+        row.insert("body".to_owned(), text(r#"{"specversion":"1.0","id":"1","source":"/shop","type":"OrderPlaced"}"#));
+        fixture.memory.put_item("outbox", row);
+        fixture.deliver().await;
+        assert_eq!(fixture.rows().contains(&id), !is_published, "{id}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn clients_with_one_configuration_share_a_connection() {
     let (config, connections) = server(|_| (200, "{}")).await;
     let _clock = RealTime::hold_clock();

@@ -110,3 +110,29 @@ fn emitted_events_inherit_the_extensions_that_are_not_about_a_single_event() {
         .when(message())
         .then_emitted(|_: &Paid, event| assert_eq!(event.extensions.iter().count(), 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn another_programs_row_is_published_with_its_attributes_or_quarantined() {
+    let fixture = Fixture::new();
+    let bodies = [
+        ("list-1", r#""tenant":"red","messageattributes":["tenant"]"#),
+        ("unreadable-1", r#""tenant":"red","messageattributes":"tenant","score":NaN"#),
+        ("plain-1", r#""score":NaN"#),
+    ];
+    for (id, extensions) in bodies {
+        let mut row = fixture.row("Standard", id);
+        row.insert("body".to_owned(), oncebox_testing::text(foreign_event(extensions)));
+        fixture.memory.put_item("outbox", row);
+    }
+    assert_eq!(fixture.deliver().await, None);
+    let quarantine = Quarantine::new(fixture.database.clone(), "quarantine");
+    let [entry] = &entries(&quarantine).await[..] else { panic!("one row is quarantined") };
+    assert!(entry.message.message_id == "unreadable-1" && entry.message.detail.contains("edit the body"));
+    let queue = QUEUE.parse().unwrap();
+    assert!(fixture.replay().redrive(&quarantine, entry, &queue, fixture.deadline(5)).await.is_err());
+
+    let sent = fixture.publisher.accepted();
+    let mut counts = Vec::from_iter(sent.iter().map(|(_, message)| message.message_attributes().skip(2).count()));
+    counts.sort_unstable();
+    assert_eq!((counts, fixture.rows().len()), (vec![0, 1], 0));
+}

@@ -89,12 +89,15 @@ impl Language {
         assert_eq!(response["batchItemFailures"], json!([{"itemIdentifier": "-500"}, {"itemIdentifier": "4.5"}]));
     }
 
-    fn retries_an_unknown_type(self, stack: &Stack) {
+    fn retries_an_unknown_type_or_version(self, stack: &Stack) {
         let data = json!({"account_id": "a-1", "amount_cents": 500});
-        let event = json!({"id": "1", "source": "/shop", "type": "OrderRefunded", "data": data});
-        let batch = json!({"Records": [{"messageId": "m-1", "body": event.to_string()}]});
-        let response = self.call(stack, ["consumer", "handler"], &json!([batch, null])).unwrap();
-        assert_eq!(response["batchItemFailures"], json!([{"itemIdentifier": "m-1"}]), "{self:?}");
+        for (event_type, version) in [("OrderRefunded", "1"), ("OrderPlaced", "2")] {
+            let event =
+                json!({"id": "1", "source": "/shop", "type": event_type, "schemaversion": version, "data": data});
+            let batch = json!({"Records": [{"messageId": "m-1", "body": event.to_string()}]});
+            let response = self.call(stack, ["consumer", "handler"], &json!([batch, null])).unwrap();
+            assert_eq!(response["batchItemFailures"], json!([{"itemIdentifier": "m-1"}]), "{self:?}");
+        }
     }
 
     /// Delivers a message to the consumer `billing` in this language, and returns the account's balance afterwards.
@@ -134,7 +137,7 @@ async fn orders_of_a_python_or_typescript_producer_are_applied_once_by_consumers
     stack.enable_event_sources("billing", false).await.unwrap();
     for language in [Python, TypeScript] {
         language.refuses_invalid_amounts(&stack);
-        language.retries_an_unknown_type(&stack);
+        language.retries_an_unknown_type_or_version(&stack);
     }
     assert!(stack.items("orders").await.is_empty());
     let mut balance = 10_000;

@@ -27,6 +27,14 @@ fn each_invocation_logs_the_first_events_that_it_acknowledges() {
 }
 
 #[test]
+fn a_consumer_of_an_own_main_retries_an_event_without_a_handler() {
+    given()
+        .consumer(|kit| oncebox::consumer::Consumer::new("payments", kit.database()).inbox("inbox").on(handle).build())
+        .when(of_type("Refund", 1))
+        .then_transient("no handler");
+}
+
+#[test]
 fn a_type_that_is_not_ignored_is_retried_and_then_quarantined() {
     for misspelt in ["Shop.Events.Payment", "payment", "Payments"] {
         let scenario = given().consumer(|kit| builder(kit).on(handle).ignore(["Refund"]).build());

@@ -233,7 +233,7 @@ async fn check_all(database: Database) {
             let put = Put::builder().table_name("things").set_item(Some(before)).item("id", text(name));
             database.store().put(put.build().unwrap()).await.unwrap();
         }
-        let consumer = effect(Consumer::new("things", database.clone())).build().unwrap();
+        let consumer = effect(Consumer::new("things", database.clone()).acknowledge_unhandled()).build().unwrap();
         for (id, event_type, sequence, verdict) in events {
             let body = event_json(name, id, event_type, sequence);
             let deadline = Deadline::after(database.now(), Duration::from_secs(30));

@@ -20,7 +20,9 @@ const EFFECTS: [(Effect, Operation); 3] =
 
 fn things(effect: Effect) -> Scenario<Consumer> {
     let given = Given::new().table("things", ["id"]);
-    given.consumer(|kit| effect(Consumer::new("things", kit.database()).quarantine("quarantine")).build())
+    given.consumer(|kit| {
+        effect(Consumer::new("things", kit.database()).acknowledge_unhandled().quarantine("quarantine")).build()
+    })
 }
 
 fn event(sequence: u64) -> SqsMessage {
@@ -102,7 +104,7 @@ fn a_missing_event_holds_back_only_its_fifo_group() {
     };
     let given = Given::new().fifo().table("things", ["id"]);
     given
-        .consumer(|kit| next(Consumer::new("things", kit.database())).build())
+        .consumer(|kit| next(Consumer::new("things", kit.database()).acknowledge_unhandled()).build())
         .when_batch([event("a", 2), event("b", 1), event("a", 3), event("b", 2)])
         .then_verdicts(["transient", "applied", "held_back", "applied"]);
 }

@@ -43,7 +43,6 @@ async fn main() -> Result<(), lambda_runtime::Error> {
         .decode(decode::json("/payments").id("/eventId").event_type(attribute("kind")))
         .on_type("credited", credit)
         .on_type("Refund Issued", credit)
-        .on_type("ObjectCreated", count_bytes)
-        .retry_unhandled();
+        .on_type("ObjectCreated", count_bytes);
     serve(consumer.build()?).await
 }

@@ -79,7 +79,7 @@ impl Platform {
             consumers.push((Rc::clone(deployment), process));
         }
         let subscribers =
-            consumers.iter().map(|(deployment, process)| (process.name().to_owned(), deployment.subscription.clone()));
+            consumers.iter().map(|(deployment, process)| (Rc::clone(process), deployment.subscription.clone()));
         Ok(Self {
             kit: Rc::clone(kit),
             history: Rc::clone(history),

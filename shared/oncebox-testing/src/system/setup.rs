@@ -31,6 +31,8 @@ pub(super) type Start = Box<dyn Fn(&Kit) -> Result<Rc<dyn Process>, String>>;
 pub(super) trait Process {
     fn name(&self) -> &str;
 
+    fn handles(&self, event_type: &str) -> bool;
+
     fn process<'a>(&'a self, event: &'a str, deadline: Deadline) -> LocalBoxFuture<'a, BatchResult>;
 }
 
@@ -39,6 +41,10 @@ pub(super) type BatchResult = Result<Vec<RecordResult>, InvocationError>;
 impl<S: Clone + Send + Sync + 'static> Process for Consumer<S> {
     fn name(&self) -> &str {
         Consumer::name(self)
+    }
+
+    fn handles(&self, event_type: &str) -> bool {
+        Consumer::handles(self, event_type)
     }
 
     fn process<'a>(&'a self, event: &'a str, deadline: Deadline) -> LocalBoxFuture<'a, BatchResult> {

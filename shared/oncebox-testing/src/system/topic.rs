@@ -1,5 +1,6 @@
 //! Plays relay and topic: copies new outbox rows and the test's messages to the queues of their subscribers.
 
+use std::collections::HashSet;
 use std::rc::Rc;
 
 use oncebox::event::Envelope;
@@ -7,16 +8,21 @@ use oncebox::operations::StoredEvent;
 
 use super::failure::fail;
 use super::queues::Queues;
+use super::setup::Process;
 use super::subscription::Subscription;
 use crate::invocation::History;
 use crate::kit::{Kit, SentMessage, SqsMessage};
 use crate::memory::Change;
 
+type Subscriber = (Rc<dyn Process>, Subscription);
+
 pub(super) struct Topic {
     kit: Rc<Kit>,
     history: Rc<History>,
-    /// The name and the subscription of each queue's consumer.
-    subscribers: Vec<(String, Subscription)>,
+    /// The consumer and the subscription of each queue.
+    subscribers: Vec<Subscriber>,
+    /// The ids of the events that have gone to each queue.
+    received: HashSet<(usize, String)>,
     pub(super) queues: Queues,
     /// How many records of the outbox table's stream have been read.
     streamed: usize,
@@ -25,9 +31,17 @@ pub(super) struct Topic {
 }
 
 impl Topic {
-    pub(super) fn new(kit: &Rc<Kit>, history: &Rc<History>, subscribers: Vec<(String, Subscription)>) -> Self {
+    pub(super) fn new(kit: &Rc<Kit>, history: &Rc<History>, subscribers: Vec<Subscriber>) -> Self {
         let (kit, history) = (Rc::clone(kit), Rc::clone(history));
-        Self { kit, history, subscribers, queues: Queues::default(), streamed: 0, events: Vec::new() }
+        Self {
+            kit,
+            history,
+            subscribers,
+            received: HashSet::new(),
+            queues: Queues::default(),
+            streamed: 0,
+            events: Vec::new(),
+        }
     }
 
     /// Publishes the new rows of the outbox table.
@@ -39,8 +53,25 @@ impl Topic {
             let Some((event, body)) = stored.and_then(|row| Some((Envelope::parse(&row.body).ok()?, row.body))) else {
                 fail(format_args!("the relay cannot publish the outbox row {:?}, which has no valid event", row.keys))
             };
+            self.check_subscriptions(&event);
             self.fan_out("the relay publishes", &SentMessage::published(&event, body, self.kit.database().now()));
             self.events.push(event);
+        }
+    }
+
+    /// Fails the test if an event misses a handler that is meant for it: its only one, or that of a consumer which can have
+    /// emitted it. Other consumers can subscribe to a part of their types on purpose.
+    fn check_subscriptions(&self, Envelope { event_type, cause, .. }: &Envelope) {
+        let handlers = self.subscribers.iter().enumerate().filter(|(_, (consumer, _))| consumer.handles(event_type));
+        let (getting, missing): (Vec<_>, Vec<_>) =
+            handlers.partition(|(_, (_, subscription))| subscription.accepts(event_type));
+        let has_cause = |queue| cause.causation_id.clone().is_some_and(|id| self.received.contains(&(queue, id)));
+        if let Some((_, (consumer, _))) = missing.iter().find(|(queue, _)| getting.is_empty() || has_cause(*queue)) {
+            fail(format_args!(
+                "{} has a handler for {event_type}, but its subscription lacks that type, so the event never arrives; add \
+                 {event_type:?} to the subscription, in this test and in your template",
+                consumer.name()
+            ));
         }
     }
 
@@ -53,7 +84,7 @@ impl Topic {
     /// Sends a message of the test to the queue of one consumer.
     #[track_caller]
     pub(super) fn send(&mut self, consumer: &str, message: SqsMessage) {
-        let names = Vec::from_iter(self.subscribers.iter().map(|(name, _)| name));
+        let names = Vec::from_iter(self.subscribers.iter().map(|(consumer, _)| consumer.name()));
         let Some(queue) = names.iter().position(|name| *name == consumer) else {
             panic!("the system has no consumer {consumer:?}, only {names:?}")
         };
@@ -82,7 +113,8 @@ impl Topic {
     /// Adds a message to a queue, and describes where it is.
     fn enqueue(&mut self, queue: usize, message: &SentMessage) -> String {
         let (consumer, subscription) = self.subscribers.get(queue).expect("every queue has a consumer");
-        let mut message = message.clone();
+        let (consumer, mut message) = (consumer.name(), message.clone());
+        self.received.extend(Envelope::parse(&message.body).map(|event| (queue, event.id)));
         if subscription.is_fifo {
             message.group.get_or_insert_with(|| message.aggregate.clone());
         }

@@ -14,6 +14,7 @@ use crate::engine::{Attempt, Committer, Delivery, InboxLookup, MAX_INVOCATION, M
 use crate::event::{Envelope, Malformed};
 use crate::inbox::{RaisedWindow, Retention, too_old};
 use crate::quarantine::table::Quarantine;
+use crate::telemetry::Stop;
 use crate::time::Deadline;
 
 pub(super) struct Processor {
@@ -59,13 +60,18 @@ impl Processor {
 
     /// Runs the event's handler and commits what it returns.
     pub(super) async fn apply(&self, delivery: &Delivery<'_>) -> Verdict {
+        if delivery.event.origin.cloud_event.is_some()
+            && let Err(verdict) = Box::pin(self.committer.find_cloud_event(delivery)).await
+        {
+            return verdict;
+        }
         match self.prepare_handler(delivery) {
             Ok(handler) if delivery.event.origin.bus_copy.is_some() => {
                 Box::pin(self.committer.as_first_copy(delivery, self.run_or_redo(handler.as_ref(), delivery))).await
             }
             Ok(handler) => self.run_or_redo(handler.as_ref(), delivery).await,
             Err(Verdict::Unhandled) => Box::pin(self.advance_unhandled(delivery)).await,
-            Err(verdict) => self.unless_applied(verdict, delivery).await,
+            Err(verdict) => self.committer.with_stop(self.unless_applied(verdict, delivery).await, delivery).await,
         }
     }
 
@@ -89,6 +95,7 @@ impl Processor {
     /// Finds the event's handler and parses the data, or returns the verdict of an event that no handler can process.
     pub(super) fn prepare_handler(&self, delivery: &Delivery<'_>) -> Result<Box<dyn PreparedHandler + '_>, Verdict> {
         let event = delivery.event;
+        event.origin.stop.iter().cloned().for_each(Stop::put_back);
         let malformed = |malformed: Malformed| Verdict::Malformed(malformed.to_string());
         let versions = self.handlers.get(event.event_type.as_str());
         let versions = versions.ok_or_else(|| self.unhandled.verdict(event, &self.handlers))?;

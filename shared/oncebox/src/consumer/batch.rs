@@ -61,6 +61,13 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
         &self.inner.processor.committer.consumer
     }
 
+    /// Returns whether the consumer has a handler for an event type.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn handles(&self, event_type: &str) -> bool {
+        self.inner.processor.handlers.contains_key(event_type)
+    }
+
     /// Processes a Lambda event and returns the response that makes Lambda retry only the failed records.
     ///
     /// # Errors

@@ -487,8 +487,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
 
     /// Retries an event whose type has no handler, and quarantines it in the end, unless you [`ignore`](Self::ignore) the type.
     ///
-    /// A consumer from `Env::consumer` does this already. One from [`Consumer::new`] starts with
-    /// [`acknowledge_unhandled`](Self::acknowledge_unhandled).
+    /// This is the default, so it only undoes [`acknowledge_unhandled`](Self::acknowledge_unhandled).
     pub fn retry_unhandled(self) -> Self {
         self.ignore([])
     }
@@ -605,6 +604,9 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         if self.needs_on_unhandled && processor.unhandled.advance.is_none() {
             mistakes.push(BuildError::NoOnUnhandled(consumer()));
         }
+        if processor.committer.outbox.is_some() {
+            mistakes.extend(self.stop_of(|| self.inner.processor.decoders.report_uninherited_extensions()));
+        }
         #[cfg(feature = "http")]
         mistakes.extend(self.stop_of(|| self.inner.processor.calls.report_replaced_rate()));
         mistakes
@@ -644,9 +646,6 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
 
     /// Returns the consumer, whose type parameter only names the state for its user.
     pub(crate) fn finish<T>(mut self) -> Consumer<T> {
-        if self.inner.processor.committer.outbox.is_some() {
-            self.inner.processor.decoders.warn_of_uninherited_extensions();
-        }
         self.inner.processor.open_tables();
         Consumer { inner: Arc::new(self.inner), queue: self.queue, state: PhantomData }
     }

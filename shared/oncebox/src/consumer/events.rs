@@ -9,6 +9,7 @@ use crate::decode::Events;
 use crate::event::{Envelope, Malformed, lenient};
 use crate::json;
 use crate::lambda::drop_panic;
+use crate::telemetry::Stop;
 
 /// The most events in one message. With a timeout of 5 seconds, they need about 200 of the queue's 1,000 deliveries.
 const MAX_EVENTS: usize = 50_000;
@@ -19,8 +20,9 @@ impl Processor {
         let Some(body) = &record.body else { return vec![Err(Malformed::NoBody)] };
         let decode = || {
             let has_handler = |event_type: &str| self.handlers.contains_key(event_type);
-            let mut events =
-                self.decoders.decode(body, record.message_attributes, || record.sqs_fields(), &has_handler);
+            let (mut events, stop) = Stop::catch(|| {
+                self.decoders.decode(body, record.message_attributes, || record.sqs_fields(), &has_handler)
+            });
             if events.len() > MAX_EVENTS {
                 return vec![Err(Malformed::Explained(format!(
                     "the message has {} events, but at most {MAX_EVENTS} are allowed; none was applied, so send them \
@@ -31,8 +33,9 @@ impl Processor {
             let first_arrival = record.first_arrival();
             for event in events.iter_mut().flatten() {
                 self.read_data_in_string(event);
-                if first_arrival.is_some() {
-                    Arc::make_mut(event).origin.first_arrival = first_arrival;
+                if first_arrival.is_some() || stop.is_some() {
+                    let origin = &mut Arc::make_mut(event).origin;
+                    (origin.first_arrival, origin.stop) = (first_arrival, stop.clone());
                 }
             }
             events

@@ -13,12 +13,17 @@ const MAX_LOG_LINES: usize = 20;
 
 type Advance = Box<dyn Fn(&Envelope) -> Option<UpsertNext> + Send + Sync>;
 
-#[derive(Default)]
 pub(super) struct Unhandled {
     /// The only types that are acknowledged, or `None` if all are.
     pub(super) ignored: Option<BTreeSet<String>>,
     /// Returns the item that an acknowledged event advances.
     pub(super) advance: Option<Advance>,
+}
+
+impl Default for Unhandled {
+    fn default() -> Self {
+        Self { ignored: Some(BTreeSet::new()), advance: None }
+    }
 }
 
 impl Unhandled {

@@ -11,7 +11,7 @@ use super::references;
 use super::s3::{event as s3_event, records as s3_records};
 use crate::event::body::event_bus_detail;
 use crate::event::{Envelope, Malformed, lenient, parse_attributes};
-use crate::telemetry::redacted_message;
+use crate::telemetry::{Mistake, redacted_message};
 
 /// The events of one message, each of which can be invalid on its own.
 pub(crate) type Events = Vec<Result<Arc<Envelope>, Malformed>>;
@@ -123,6 +123,15 @@ fn identified(mut event: Envelope) -> Result<Arc<Envelope>, Malformed> {
     }
 }
 
+/// Notes the key under which the message was applied, if it first arrived before its decoder had a condition.
+fn claimed_from(mut events: Events, cloud_event: &Envelope) -> Events {
+    let Envelope { source, id, .. } = cloud_event;
+    for event in events.iter_mut().flatten().filter(|event| (&event.source, &event.id) != (source, id)) {
+        Arc::make_mut(event).origin.cloud_event = Some(Box::new((source.clone(), id.clone())));
+    }
+    events
+}
+
 fn with_content(event: Envelope, has_handler: HasHandler<'_>) -> Result<Arc<Envelope>, Malformed> {
     match references::in_cloud_event(&event).filter(|_| has_handler(&event.event_type)) {
         Some(problem) => Err(Malformed::Explained(problem)),
@@ -140,14 +149,13 @@ impl Decoders {
         self.0.iter().filter_map(Decoder::as_json).find_map(Json::problem)
     }
 
-    /// Logs the extensions that emitted events lack. Renaming them would publish values that a user may have kept local.
-    pub(crate) fn warn_of_uninherited_extensions(&self) {
+    /// Reports the extensions that emitted events would lack. Renaming them would publish values that a user may have kept local.
+    pub(crate) fn report_uninherited_extensions(&self) {
         for extension in self.0.iter().filter_map(Decoder::as_json).flat_map(Json::uninherited_extensions) {
-            tracing::warn!(
-                extension,
-                "emitted events do not inherit this extension of a decoder; if they should, use only lower-case letters \
-                 and digits, such as \"tenantid\", and no name that CloudEvents or oncebox define"
-            );
+            Mistake::SettingIgnored.report(format_args!(
+                "emitted events cannot inherit the extension {extension:?} of a decoder; use only lower-case letters and \
+                 digits, such as \"tenantid\", and no name that CloudEvents or oncebox define"
+            ));
         }
     }
 
@@ -165,10 +173,14 @@ impl Decoders {
             cloud_event => {
                 let mut claiming = self.0.iter().filter(|decoder| decoder.has_conditions());
                 let claimed = claiming.find_map(|decoder| decoder.read(&message(), has_handler).ok());
-                claimed.unwrap_or_else(|| {
-                    let cloud_event = cloud_event.inspect(|event| self.report_skipped(event, message, has_handler));
-                    vec![cloud_event.and_then(|event| with_content(event, has_handler))]
-                })
+                match (claimed, cloud_event) {
+                    (Some(events), Ok(cloud_event)) => claimed_from(events, &cloud_event),
+                    (Some(events), Err(_)) => events,
+                    (None, cloud_event) => {
+                        let cloud_event = cloud_event.inspect(|event| self.report_skipped(event, message, has_handler));
+                        vec![cloud_event.and_then(|event| with_content(event, has_handler))]
+                    }
+                }
             }
         }
     }

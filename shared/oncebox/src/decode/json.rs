@@ -17,8 +17,11 @@ use crate::event::{BusCopy, Envelope, Origin, lenient};
 use crate::sync::lock;
 use crate::telemetry::{Mistake, redacted_name};
 
-/// What reports call the field of [`Json::schema_version`].
+// What reports call the fields.
+const ID: &str = "id";
 const SCHEMA_VERSION: &str = "schema version";
+const SUBJECT: &str = "subject";
+const TRACEPARENT: &str = "traceparent";
 
 /// A decoder for JSON, which [`json()`] and [`event_bridge`] create.
 #[derive(Debug, Clone)]
@@ -27,6 +30,8 @@ pub struct Json {
     is_event_bridge: bool,
     conditions: Vec<(Field, String)>,
     source: Field,
+    /// Whether its author has chosen the source.
+    has_own_source: bool,
     id: Option<Field>,
     event_type: Option<Field>,
     data: Field,
@@ -61,6 +66,7 @@ pub fn json(source: impl Into<String>) -> Json {
         is_event_bridge: false,
         conditions: Vec::new(),
         source: constant(source),
+        has_own_source: true,
         id: None,
         event_type: None,
         data: pointer(""),
@@ -90,12 +96,11 @@ pub fn json(source: impl Into<String>) -> Json {
 ///
 /// If a decoder with an `id` gets one of these events without that id, it logs a warning and uses these fields.
 ///
-/// A partner's source, such as `aws.partner/stripe.com/ed_1`, contains the id of one destination, so an event that arrives
-/// through two destinations would be applied twice. Give a partner's events a constant source from the start:
-/// `.source(constant("stripe"))`. If you change the source later, copies of earlier events are applied again.
+/// A partner's source, such as `aws.partner/stripe.com/ed_1`, contains the id of one destination, through which alone a copy
+/// would be recognised. So a partner's events are stopped until you name their source, as in `.source(constant("stripe"))`.
 pub fn event_bridge() -> Json {
     let decoder = json("").source("/source").event_type("/detail-type").time("/time").data("/detail");
-    Json { is_event_bridge: true, ..decoder }
+    Json { is_event_bridge: true, has_own_source: false, ..decoder }
 }
 
 impl Json {
@@ -121,7 +126,7 @@ impl Json {
 
     /// Sets the source: a field of the message, for producers whose ids can overlap, or a [constant](super::constant).
     pub fn source(self, field: impl Into<Field>) -> Self {
-        Self { source: field.into(), ..self }
+        Self { source: field.into(), has_own_source: true, ..self }
     }
 
     /// Sets where the id of the entity is, which logs and quarantine show. A message can lack it.
@@ -142,8 +147,8 @@ impl Json {
 
     /// Sets where the version of the data's shape is. A message without it has version 1.
     ///
-    /// Test the decoder with a message of version 2, which runs as version 1 if `field` is wrong. A bare `version` among
-    /// the data causes no report, because it looks like the version of an entity.
+    /// A message that has a later version in another place is stopped. A bare `version` among the data does not count, because it
+    /// looks like the version of an entity, so test the decoder with a message of version 2.
     pub fn schema_version(self, field: impl Into<Field>) -> Self {
         Self { schema_version: Some(field.into()), ..self }
     }
@@ -154,8 +159,8 @@ impl Json {
     }
 
     /// Sets where an [extension](crate::event::Message::extension) such as a tenant is. A message can lack it.
-    /// Emitted events inherit it only if `name` has just lower-case letters and digits, as CloudEvents demands.
-    /// If the field is a message attribute, they send it as one.
+    /// Emitted events inherit it, so in a consumer with an outbox, `name` can have only lower-case letters and digits, as
+    /// CloudEvents demands. If the field is a message attribute, they send it as one.
     pub fn extension(mut self, name: impl Into<String>, field: impl Into<Field>) -> Self {
         self.extensions.push((name.into(), field.into()));
         self
@@ -289,7 +294,7 @@ impl Json {
             // Neither of these events can be applied twice.
             (Some(_), Some(id)) if handled.is_none() => id,
             (Some((field, Err(_))), Some(id)) if lasting_id.is_some() => {
-                self.report_missing("id", field, root, message);
+                self.report_missing(ID, field, root, message);
                 id
             }
             (Some((_, Err(problem))), Some(_)) => {
@@ -306,6 +311,14 @@ impl Json {
                     .to_owned());
             }
         };
+
+        if !self.has_own_source && handled.is_some() && source.starts_with("aws.partner/") {
+            Mistake::PartnerSource.report(format_args!(
+                "{} takes the source of a partner's event, which differs for each destination, so an event that arrives \
+                 through two of them would be applied twice",
+                self.name()
+            ));
+        }
 
         let first_type = types.first().ok_or_else(|| missing("type", type_field))?;
         let event_type = handled.unwrap_or(first_type).clone();
@@ -337,14 +350,15 @@ impl Json {
         let problem = || format!("{} found no {name} in {}", self.name(), place(field, root, message));
         // A value such as `null` is in the right place.
         let is_absent = field.value(root, message).is_none();
+        // No effect depends on these. Without its id, an event of an AWS service still has one that lasts.
+        let report = if [SUBJECT, TRACEPARENT, ID].contains(&name) { Mistake::warn } else { Mistake::report };
         if is_absent && field.why_missing(root, message).is_some() {
-            Mistake::DecoderFieldMissing.report(problem());
+            report(Mistake::DecoderFieldMissing, problem());
         } else if is_absent && let Some(meant) = self.meant_field(name, field, root, message) {
-            Mistake::DecoderFieldMissing.report(format_args!(
-                "{}, but the message has {}",
-                problem(),
-                redacted_name(&meant)
-            ));
+            report(
+                Mistake::DecoderFieldMissing,
+                format!("{}, but the message has {}", problem(), redacted_name(&meant)),
+            );
         } else if lock(&self.reported).insert(format!("{name} {field}")) {
             tracing::warn!(
                 problem = problem(),
@@ -409,9 +423,9 @@ impl Json {
             value
         };
         event.aggregate_id =
-            self.subject.as_ref().and_then(|field| optional("subject", field, Field::text)).unwrap_or_default();
+            self.subject.as_ref().and_then(|field| optional(SUBJECT, field, Field::text)).unwrap_or_default();
         event.cause.traceparent = match &self.traceparent {
-            Some(field) => optional("traceparent", field, Field::text),
+            Some(field) => optional(TRACEPARENT, field, Field::text),
             None => message.attribute("traceparent").filter(|text| !text.trim().is_empty()).map(str::to_owned),
         };
         for (name, field) in &self.extensions {

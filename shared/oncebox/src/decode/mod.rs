@@ -25,7 +25,7 @@
 //!
 //! All of them also read a message inside an SNS notification. If several share a queue, the first one that finds an id
 //! and a type takes the message. A CloudEvent keeps its own identity, unless a decoder claims it with [`Json::when`].
-//! If a decoder without a condition finds another id in it, the consumer reports the mistake `decoder-skipped`.
+//! If a decoder without a condition finds another id in it, the mistake `decoder-skipped` stops the event.
 //!
 //! # Identity
 //! Source and id identify an event. If you change where a decoder finds them, a copy of an applied event is applied again.

@@ -5,7 +5,6 @@ use std::fmt::Display;
 use super::due::Due;
 use crate::dynamodb::Checksum;
 use crate::event::{Emit, Event};
-use crate::telemetry::Mistake;
 
 /// The events that one commit emits, and the timers that it changes.
 #[derive(Debug, Default)]
@@ -20,6 +19,8 @@ pub(crate) struct TimerChange {
     pub(crate) key: TimerKey,
     /// `None` cancels the timer.
     pub(crate) scheduled: Option<(Due, Emit)>,
+    /// Whether the same transaction has scheduled the timer before, which its commit reports.
+    pub(crate) is_second: bool,
 }
 
 /// The identity of a timer.
@@ -39,7 +40,7 @@ impl Outgoing {
     /// Describes each event and each change of a timer, without data and times, in an order that is always the same.
     pub(crate) fn names(&self) -> Vec<String> {
         let events = self.events.iter().map(|event| ["emit", event.event_type(), &event.aggregate()].join("\n"));
-        let timers = self.timers.iter().map(|TimerChange { key, scheduled }| {
+        let timers = self.timers.iter().map(|TimerChange { key, scheduled, .. }| {
             let verb = if scheduled.is_some() { "schedule" } else { "cancel" };
             [verb, &key.event_type, &key.aggregate, &key.name].join("\n")
         });
@@ -68,19 +69,18 @@ impl Outgoing {
     pub(crate) fn schedule(&mut self, name: String, due: Due, event: Emit) {
         let key = TimerKey { aggregate: event.aggregate(), event_type: event.event_type().to_owned(), name };
         // A cancel and a schedule of one timer mean "move it". Two schedules are meant as two timers.
-        if self.timers.iter().any(|earlier| earlier.key == key && earlier.scheduled.is_some()) {
-            Mistake::TimerReplaced.report(format_args!(
-                "one transaction schedules two timers of {} with the same name for one aggregate, so only the last one fires",
-                key.event_type
-            ));
-        }
+        let is_second = self.timers.iter().any(|earlier| earlier.key == key && earlier.scheduled.is_some());
         // The entity can have any version when the timer fires.
-        self.change(TimerChange { key, scheduled: Some((due, event.sequence(None))) });
+        self.change(TimerChange { key, scheduled: Some((due, event.sequence(None))), is_second });
     }
 
     pub(crate) fn cancel<E: Event>(&mut self, aggregate_id: impl Display, name: String) {
         let aggregate = format!("{}#{aggregate_id}", E::AGGREGATE_TYPE);
-        self.change(TimerChange { key: TimerKey { aggregate, event_type: E::TYPE.to_owned(), name }, scheduled: None });
+        self.change(TimerChange {
+            key: TimerKey { aggregate, event_type: E::TYPE.to_owned(), name },
+            scheduled: None,
+            is_second: false,
+        });
     }
 
     fn change(&mut self, change: TimerChange) {

@@ -128,6 +128,8 @@ impl Committer {
         let (mut rows, mut actions): (Vec<_>, Vec<_>) =
             outgoing.events.into_iter().map(add).collect::<Result<_, _>>()?;
 
+        outbox.routes.report_swaps(&rows);
+
         let mut countdowns = Countdowns::default();
         for mut timer in outgoing.timers {
             if let Some(problem) = outbox.missing_for_timer(&timer) {

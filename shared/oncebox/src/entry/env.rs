@@ -111,7 +111,7 @@ impl Env {
         }
         self.consumer_name.replace(Some(name.to_owned()));
         let config = self.read(consumer::Config::read_what_is_set);
-        let mut builder = Consumer::with_state(name, self.database(), state).config(&config).retry_unhandled();
+        let mut builder = Consumer::with_state(name, self.database(), state).config(&config);
         if self.optional("OUTBOX_TABLE").is_some() {
             builder = builder.outbox(self.outbox_of(Some(name)));
         }

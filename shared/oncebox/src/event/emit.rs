@@ -3,6 +3,7 @@ use serde_json::value::RawValue;
 use super::content::{Canonical, next_token};
 use super::inspect::{self, Unwritable};
 use super::{Cause, Envelope, Event, Extensions};
+use crate::telemetry::Mistake;
 
 /// An event for the outbox, whose data is serialised immediately, while id, time and source are added by the commit.
 ///
@@ -30,6 +31,8 @@ pub struct Emit {
     pub(crate) hops: u64,
     extensions: Extensions,
     inherits_extensions: bool,
+    /// The message attribute that has got a second value, which the commit reports.
+    replaced_attribute: Option<String>,
     #[debug(skip)]
     data: Result<Box<RawValue>, Unwritable>,
     /// The data with its sets sorted, if it has any. A `HashSet` has another order in every run of a handler.
@@ -55,6 +58,7 @@ impl Emit {
             hops: 0,
             extensions: Extensions::default(),
             inherits_extensions: true,
+            replaced_attribute: None,
             data,
             sorted_data: sorted.and_then(|json| RawValue::from_string(json).ok()),
         }
@@ -94,8 +98,7 @@ impl Emit {
     /// The extension `fairgroup` is the event's message group at a standard destination with `"fair": true`.
     ///
     /// An emitted event does not inherit these extensions, so set them yourself if it needs them:
-    /// * Extensions with an empty value, or with an invalid name such as `tenantId`. If a decoder has such a name and
-    ///   the consumer has an outbox, the consumer logs a warning.
+    /// * Extensions with an empty value, or with an invalid name such as `tenantId`.
     /// * Extensions that describe a single event: `authclaims`, `authid`, `authtype`, `dataref`, `expirytime`,
     ///   `partitionkey`, `recordedtime`, `sampledrate`, `sequencetype` and `timersetat`.
     /// * Extensions that describe one delivery, unless they are message attributes: `deliveryattempt`, `deliverycount`,
@@ -104,6 +107,8 @@ impl Emit {
     ///   `severitynumber`, `severitytext`, `traceid`, `ttl`, `ttlinseconds`, `knative…` and `kafka…`. Dapr's `topic` is
     ///   not inherited either if the event also has `pubsubname`.
     pub fn extension(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        let (name, value) = (name.into(), value.into());
+        self.note_replaced(&name, &value);
         self.extensions.insert(name, value);
         self
     }
@@ -114,10 +119,18 @@ impl Emit {
     /// For a topic, quotes, backslashes, control characters and emoji are escaped in the attribute, so filter only by values
     /// without them. Handlers get the exact value.
     ///
-    /// The commit fails if the value is empty, or if the event has more than 8 of them.
+    /// The commit fails if the value is empty, if one name gets two values, or if the event has more than 8 of them.
     pub fn attribute(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        let (name, value) = (name.into(), value.into());
+        self.note_replaced(&name, &value);
         self.extensions.insert_attribute(name, value);
         self
+    }
+
+    fn note_replaced(&mut self, name: &str, value: &str) {
+        if self.extensions.attributes().any(|(other, old)| other == name && old != value) {
+            self.replaced_attribute = Some(name.to_owned());
+        }
     }
 
     /// Leaves out the extensions of the event that the consumer handles, for example if this one goes to a third party.
@@ -170,6 +183,12 @@ impl Emit {
             ));
         }
         self.extensions.check().map_err(|problem| format!("{event_type} has {problem}"))?;
+        if let Some(name) = &self.replaced_attribute {
+            Mistake::ArgumentIgnored.report(format_args!(
+                "{event_type} gets two values for the message attribute {name:?}, so a subscription that filters by the \
+                 first would not get the event"
+            ));
+        }
         Ok(Envelope {
             id: self.id.unwrap_or(id),
             source: source.to_owned(),

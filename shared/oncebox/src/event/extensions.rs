@@ -138,12 +138,17 @@ impl Extensions {
         self.insert(ATTRIBUTE_LIST, list);
     }
 
-    /// Reads the extensions only if the event can have message attributes or a fair group, so that the relay need not parse the others.
-    pub(crate) fn read_for_publishing(event: &str) -> Self {
-        if !event.contains(ATTRIBUTE_LIST) && !event.contains(FAIR_GROUP) {
-            return Self::default();
+    /// Reads the extensions only if the event can have message attributes or a fair group, so that the relay need not parse the
+    /// others. Returns `None` if it names attributes that cannot be read, without which a filter would drop it.
+    pub(crate) fn read_for_publishing(event: &str) -> Option<Self> {
+        let names_attributes = event.contains(ATTRIBUTE_LIST);
+        if !names_attributes && !event.contains(FAIR_GROUP) {
+            return Some(Self::default());
         }
-        serde_json::from_str(without_bom(event)).map(|Extended(IgnoredAny, extensions)| extensions).unwrap_or_default()
+        match serde_json::from_str(without_bom(event)) {
+            Ok(Extended(IgnoredAny, extensions)) => Some(extensions),
+            Err(_) => (!names_attributes).then(Self::default),
+        }
     }
 
     /// Adds the extensions of the event that caused this one. Own values win, and a message attribute stays one.
@@ -163,10 +168,9 @@ impl Extensions {
             self.list_attribute(name);
         }
         if let Some((extension, _)) = added.next() {
-            tracing::warn!(extension, others = added.count(), "the emitted event has this value only as an extension");
             crate::telemetry::Mistake::AttributeDropped.report(format_args!(
                 "the emitted event has no room for the inherited message attribute {extension:?}, so a subscription that \
-                 filters by it does not get the event"
+                 filters by it would not get the event"
             ));
         }
     }
@@ -243,7 +247,10 @@ impl<'a, A: MapAccess<'a>> MapAccess<'a> for ReservedFields<A> {
             if RESERVED.contains(&&*name) {
                 return seed.deserialize(name.into_deserializer()).map(Some);
             }
-            if let Some(value) = scalar(self.all.next_value()?) {
+            let value: &RawValue = self.all.next_value()?;
+            // CloudEvents has no lists, but other programs write one here.
+            let list = || serde_json::from_str::<Vec<String>>(value.get()).ok().filter(|_| name == ATTRIBUTE_LIST);
+            if let Some(value) = scalar(value).or_else(|| Some(list()?.join(",").into())) {
                 self.others.insert(name, value);
             }
         }

@@ -54,6 +54,8 @@ pub(crate) fn why_not_whole(text: &str) -> &'static str {
 pub(crate) fn why_not_time(text: &str) -> &'static str {
     if text.trim().parse::<f64>().is_ok() {
         "an epoch time must have 10, 13, 16 or 19 digits before its point, which tell its unit"
+    } else if text.contains('[') {
+        "a time with the name of a zone also needs its offset, as in 2027-01-15T08:00:00+01:00[Europe/Berlin]"
     } else {
         "it is not an RFC 3339 timestamp of a date that exists, such as 2027-01-15T08:00:00Z"
     }
@@ -118,11 +120,16 @@ pub(crate) fn time(text: &str) -> Option<Timestamp> {
     text.parse()
         .ok()
         .or_else(|| epoch_time(text))
-        .or_else(|| utc(text.trim_end_matches(" UTC").parse().ok()?))
+        .or_else(|| utc(Some(without_utc(text)).filter(|text| !text.contains('['))?.parse().ok()?))
         .or_else(|| Timestamp::strptime("%F %T%.f %z", text).ok())
         // NServiceBus
         .or_else(|| utc(DateTime::strptime("%F %T:%f Z", text).ok()?))
         .or_else(|| rfc2822::DateTimeParser::new().parse_timestamp(text).ok())
+}
+
+/// A function has no rules of time zones, so UTC is the only one that a time can name instead of its offset.
+fn without_utc(time: &str) -> &str {
+    [" UTC", "[UTC]", "[Etc/UTC]"].iter().find_map(|zone| time.strip_suffix(zone)).unwrap_or(time)
 }
 
 /// Takes the unit from the number of digits, which is certain for the years 2001 to 2286. An exponent, as Kinesis writes

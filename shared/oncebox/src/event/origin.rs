@@ -4,6 +4,8 @@ use std::sync::OnceLock;
 
 use serde_json::value::RawValue;
 
+use crate::telemetry::Stop;
+
 /// How an event was read from its message.
 #[derive(Clone, Default)]
 pub(crate) struct Origin {
@@ -20,6 +22,10 @@ pub(crate) struct Origin {
     pub(crate) bus_copy: Option<Box<BusCopy>>,
     /// When the message first arrived, if it was redriven from quarantine and says so.
     pub(crate) first_arrival: Option<jiff::Timestamp>,
+    /// The source and the id that the message has as a CloudEvent, if a decoder has claimed it and found others.
+    pub(crate) cloud_event: Option<Box<(String, String)>>,
+    /// The mistake of its decoder.
+    pub(crate) stop: Option<Stop>,
 }
 
 /// An event of an AWS service, whose copies can have different ids of EventBridge.

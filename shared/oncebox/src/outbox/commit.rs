@@ -379,6 +379,7 @@ impl Outbox {
             rows.push(row);
             actions.push(put);
         }
+        self.routes.report_swaps(&rows);
         let event_ids = rows.iter().map(|row| row.event_id.clone()).collect();
 
         let mut countdowns = Countdowns::default();

@@ -1,4 +1,4 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::str::FromStr;
 
 use super::destination::{Destination, InvalidRoutes, Service, TOPIC_BYTES};
@@ -6,6 +6,7 @@ use super::escape::escaped_for_sns;
 use super::missing::Missing;
 use super::{Row, routes_json};
 use crate::dynamodb::{MAX_ITEM_BYTES, item_bytes};
+use crate::telemetry::Mistake;
 
 /// Maps events to destinations.
 ///
@@ -40,6 +41,22 @@ impl Routes {
 
     pub(crate) fn destinations_of(&self, row: &Row) -> &[Destination] {
         self.destinations(&row.route, &row.event_type)
+    }
+
+    /// Reports two events of one transaction that a FIFO destination must get in their order. DynamoDB can swap their stream
+    /// records, and the relay sorts only those that it receives together.
+    pub(crate) fn report_swaps(&self, rows: &[Row]) {
+        let mut groups = HashSet::new();
+        for row in rows {
+            let mut fifo = self.destinations_of(row).iter().filter(|destination| destination.is_fifo());
+            if fifo.any(|destination| !groups.insert((destination.address(), &row.aggregate))) {
+                return Mistake::EventsCanSwap.report(format_args!(
+                    "one transaction emits {} after another event of the same aggregate, and their FIFO destination can get \
+                     them in either order",
+                    row.event_type
+                ));
+            }
+        }
     }
 
     /// Returns the destinations of all routes. One that several routes share is returned several times.

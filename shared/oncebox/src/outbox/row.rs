@@ -73,6 +73,8 @@ pub(crate) struct Row {
     pub(crate) keep_days: u16,
     /// The extensions in the body, if they include a message attribute or a fair group.
     pub(crate) extensions: Extensions,
+    /// Whether the body names message attributes, but is no valid JSON.
+    pub(crate) has_unreadable_attributes: bool,
 }
 
 impl Row {
@@ -124,6 +126,7 @@ impl Row {
     pub(crate) fn read(attributes: &impl Attributes) -> Result<Self, &'static str> {
         let optional = |name| attributes.string(name).map(Cow::into_owned);
         let required = |name| optional(name).ok_or(name);
+        let extensions = Extensions::read_for_publishing(&attributes.string(names::BODY).unwrap_or_default());
         Ok(Self {
             aggregate: required(names::PK)?,
             event_id: required(names::SK)?,
@@ -137,7 +140,8 @@ impl Row {
             stream_position: optional(names::STREAM_POSITION),
             is_direct: attributes.string(names::PUBLISHER).is_some(),
             keep_days: attributes.number(names::KEEP_DAYS).unwrap_or_default(),
-            extensions: Extensions::read_for_publishing(&attributes.string(names::BODY).unwrap_or_default()),
+            has_unreadable_attributes: extensions.is_none(),
+            extensions: extensions.unwrap_or_default(),
         })
     }
 

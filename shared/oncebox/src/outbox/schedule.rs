@@ -7,6 +7,7 @@ use super::{Countdowns, Outbox, Row};
 use crate::dynamodb::{Address, ItemId, check_size};
 use crate::effect::TimerChange;
 use crate::event::extensions::TIMER_SET_AT;
+use crate::telemetry::Mistake;
 
 const NO_TABLE: &str = Missing::Timers.ending();
 
@@ -29,13 +30,19 @@ impl Outbox {
     /// wrong, without payload.
     pub(crate) fn change_timer(
         &self,
-        TimerChange { key, scheduled }: TimerChange,
+        TimerChange { key, scheduled, is_second }: TimerChange,
         actions: &mut Vec<TransactWriteItem>,
         countdowns: &mut Countdowns,
     ) -> Result<Option<Row>, String> {
         let table = self.timers.as_deref().ok_or(NO_TABLE)?;
         let invalid = |problem: String| format!("a timer of {} {problem}", key.event_type);
         key.check().map_err(invalid)?;
+        if is_second {
+            Mistake::TimerReplaced.report(format_args!(
+                "one transaction schedules two timers of {} with the same name for one aggregate, so only the last one would fire",
+                key.event_type
+            ));
+        }
         let delete = || {
             let delete = Delete::builder().table_name(table).set_key(Some(key.item())).build();
             delete.map(|delete| TransactWriteItem::builder().delete(delete).build()).map_err(|error| error.to_string())

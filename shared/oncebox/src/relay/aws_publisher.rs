@@ -1,6 +1,7 @@
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fmt::Display;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use aws_config::{Region, SdkConfig};
 use aws_sdk_eventbridge::types::PutEventsRequestEntry;
@@ -8,6 +9,7 @@ use aws_sdk_sns::error::{BuildError, ProvideErrorMetadata};
 use aws_sdk_sns::types::{MessageAttributeValue as SnsAttribute, PublishBatchRequestEntry};
 use aws_sdk_sqs::types::{MessageAttributeValue as SqsAttribute, SendMessageBatchRequestEntry};
 use futures::future::BoxFuture;
+use tokio::time::Instant;
 
 use super::{OutboundMessage, PublishError, Publisher};
 use crate::aws_codes::Code;
@@ -35,6 +37,9 @@ const INVALID_REQUEST: [&str; 8] = [
     "ValidationException",
 ];
 
+/// How long an event bus counts as existing after it was found.
+const BUS_CHECK_PERIOD: Duration = Duration::from_secs(10);
+
 /// [`Publisher`] with the AWS SDK.
 #[derive(Debug)]
 pub(crate) struct AwsPublisher {
@@ -50,8 +55,8 @@ struct Clients {
     sns: aws_sdk_sns::Client,
     sqs: aws_sdk_sqs::Client,
     event_bridge: aws_sdk_eventbridge::Client,
-    /// The addresses of event buses that need no check any more.
-    checked_buses: Mutex<HashSet<String>>,
+    /// When each event bus was last found, or could not be asked for.
+    checked_buses: Mutex<HashMap<String, Instant>>,
 }
 
 /// The result of each message in a batch, by the id of its entry, which is its position.
@@ -164,16 +169,21 @@ impl Clients {
         Ok(results)
     }
 
-    /// Checks once whether the event bus exists, because `PutEvents` succeeds without one, and the events are lost.
+    /// Checks whether the event bus exists, because `PutEvents` succeeds without one, and the events are lost.
     ///
     /// # Errors
     /// Returns why the bus cannot be used now.
     async fn check_event_bus(&self, arn: &str) -> Result<(), PublishError> {
-        if lock(&self.checked_buses).contains(arn) {
+        let checked = lock(&self.checked_buses).get(arn).copied();
+        if checked.is_some_and(|checked| checked.elapsed() < BUS_CHECK_PERIOD) {
             return Ok(());
         }
         match self.event_bridge.describe_event_bus().name(arn).send().await {
             Ok(_) => {}
+            // An account has only 50 such requests a second, so the last answer stays. So does a denial, which is logged once.
+            Err(error)
+                if checked.is_some()
+                    && matches!(error.code(), Some("ThrottlingException" | "AccessDeniedException")) => {}
             // The owner of a bus in another account may allow only `PutEvents`.
             Err(error) if error.code() == Some("AccessDeniedException") => tracing::warn!(
                 event_bus = arn,
@@ -181,13 +191,14 @@ impl Clients {
                  events:DescribeEventBus"
             ),
             Err(error) if error.code() == Some("ResourceNotFoundException") => {
+                lock(&self.checked_buses).remove(arn);
                 return Err(retryable("the event bus does not exist"));
             }
             Err(error) => {
                 return Err(retryable(format!("DescribeEventBus: {}", describe(code_of(&error), error.message()))));
             }
         }
-        lock(&self.checked_buses).insert(arn.to_owned());
+        lock(&self.checked_buses).insert(arn.to_owned(), Instant::now());
         Ok(())
     }
 }

@@ -4,6 +4,9 @@ use std::collections::HashSet;
 
 use crate::outbox::{Destination, Row};
 
+const UNREADABLE_ATTRIBUTES: &str = "the body names message attributes, but is no valid JSON, for example because of NaN; a \
+    filter would drop the event without them, so edit the body and redrive it";
+
 /// FIFO destinations that have not accepted a row, each with the row's aggregate.
 pub(super) type Blocked = HashSet<(Destination, String)>;
 
@@ -46,7 +49,11 @@ impl<'a> Publication<'a> {
     pub(super) fn new(row: &'a Row, destinations: &'a [Destination]) -> Self {
         let accepted = row.accepted.as_deref().unwrap_or_default();
         let is_accepted = |destination: &Destination| accepted.iter().any(|address| address == destination.address());
-        let state = |destination| if is_accepted(destination) { RowState::Accepted } else { RowState::Unsent };
+        let state = |destination| match is_accepted(destination) {
+            true => RowState::Accepted,
+            false if row.has_unreadable_attributes => RowState::Rejected(UNREADABLE_ATTRIBUTES.to_owned()),
+            false => RowState::Unsent,
+        };
         Self { row, destinations, states: destinations.iter().map(state).collect(), record: None }
     }
 

@@ -13,7 +13,7 @@ use super::replay_order::{OrderedItem, steps};
 use super::sender::Sender;
 use crate::dynamodb::attributes::{Attributes, strings};
 use crate::dynamodb::{Database, Item, Page, Query, StoreError};
-use crate::event::{Envelope, MessageAttribute, MessageAttributes};
+use crate::event::{Envelope, Extensions, MessageAttribute, MessageAttributes};
 use crate::outbox::stored::StoredEvent;
 use crate::outbox::timer::key_of;
 use crate::outbox::{Destination, InvalidRoutes, Routes, Row, names};
@@ -435,12 +435,20 @@ fn is_same_queue(arn: &str, queue: &Destination) -> bool {
 fn row_of(message: &QuarantinedMessage) -> Row {
     match Envelope::from_message_body(&message.body) {
         Ok(event) => Row::from_event(event, message.body.clone()),
-        Err(_) => Row {
-            aggregate: format!("#{}", message.aggregate_id),
-            event_id: message.message_id.clone(),
-            body: message.body.clone(),
-            event_type: message.event_type.clone(),
-            ..Row::default()
-        },
+        Err(_) => {
+            // Only a row of the outbox gets its attributes from its body.
+            let is_row = !message.destinations.is_empty();
+            let extensions =
+                if is_row { Extensions::read_for_publishing(&message.body) } else { Some(Extensions::default()) };
+            Row {
+                aggregate: format!("#{}", message.aggregate_id),
+                event_id: message.message_id.clone(),
+                body: message.body.clone(),
+                event_type: message.event_type.clone(),
+                has_unreadable_attributes: extensions.is_none(),
+                extensions: extensions.unwrap_or_default(),
+                ..Row::default()
+            }
+        }
     }
 }

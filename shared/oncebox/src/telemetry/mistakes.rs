@@ -92,17 +92,22 @@ mistakes! {
         "Let every event set the same attributes, or give each event type an item of its own.";
 
     // Events and timers.
-    TimerReplaced = "timer-replaced", Warning,
+    TimerReplaced = "timer-replaced", Stop,
         "Give each timer of an entity a name of its own.";
-    AttributeDropped = "attribute-dropped", Alarm,
+    AttributeDropped = "attribute-dropped", Stop,
         "Give the emitted event fewer message attributes of its own.";
+    EventsCanSwap = "events-can-swap", Stop,
+        "Emit one event that has both changes, or emit the second one in another commit.";
 
     // Decoders.
-    DecoderSkipped = "decoder-skipped", Alarm,
-        "If the decoder's id identifies the event, claim such messages with .when(…). That changes their inbox keys, so a \
-         copy of an earlier event is applied again.";
-    DecoderFieldMissing = "decoder-field-missing", Alarm,
+    DecoderSkipped = "decoder-skipped", Stop,
+        "If the decoder's id identifies the event, claim such messages with .when(…). If the CloudEvent's id does, give the \
+         decoder a .when(…) that only its own messages meet.";
+    DecoderFieldMissing = "decoder-field-missing", Stop,
         "Correct the pointer.";
+    PartnerSource = "partner-source", Stop,
+        "Name one source for all destinations, with .source(decode::constant(…)). If the consumer has applied such events \
+         before, use the whole source that they have, such as \"aws.partner/stripe.com/ed_1\", so that their copies stay duplicates.";
 
     // Calls.
     SecretInHeader = "secret-in-header", Alarm,

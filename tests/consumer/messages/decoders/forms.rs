@@ -6,7 +6,6 @@ use oncebox::effect::Effects;
 use oncebox::event::{Envelope, Message};
 use oncebox::quarantine::Reason;
 use oncebox_testing::{Scenario, SqsMessage};
-use oncebox_tests::Capture;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -85,14 +84,23 @@ fn an_extension_can_be_a_boolean() {
 }
 
 #[test]
-fn an_extension_that_emitted_events_would_lack_is_logged_at_the_start() {
-    let (log, _guard) = Capture::start("info");
-    let decoder = sales().extension("tenantId", "/a").extension("correlationid", "/b").extension("plan", "/c");
-    checking(decoder, |event: Message<Value>| assert_eq!(event.extension("tenantId"), Some("acme")))
-        .when(message(&json!({"id": 1, "a": "acme"})))
-        .then_applied();
-    let is_logged = |name| log.text().contains(&format!(r#""extension":"{name}""#));
-    assert_eq!(["tenantId", "correlationid", "plan"].map(is_logged), [true, true, false]);
+fn an_extension_that_emitted_events_would_lack_stops_the_start_of_a_consumer_that_can_emit() {
+    let build = |name: &str, can_emit: bool| {
+        let given = crate::fixture::given();
+        let mut error = None;
+        given.producer(|kit| {
+            let builder =
+                oncebox::consumer::Consumer::new("c", kit.database()).inbox("inbox").on(crate::fixture::handle);
+            let builder = if can_emit { builder.outbox(kit.outbox()) } else { builder };
+            error = builder.decode(sales().extension(name, "/a")).build().err().map(|error| error.to_string());
+        });
+        error
+    };
+    for name in ["tenantId", "correlationid"] {
+        assert!(build(name, true).unwrap().contains(&format!("cannot inherit the extension {name:?}")));
+        assert_eq!(build(name, false), None);
+    }
+    assert_eq!(build("tenantid", true), None);
 }
 
 #[test]

@@ -191,19 +191,23 @@ fn a_decoded_message_attribute_stays_one() {
 }
 
 #[test]
-fn inherited_attributes_that_do_not_fit_stay_extensions() {
+fn inherited_attributes_that_do_not_fit_stay_extensions_if_that_is_allowed() {
     let eight = ["a", "b", "c", "d", "e", "f", "g", "h"];
     let mut members = Value::from_iter(eight.map(|name| (name, "1")));
-    members["messageattributes"] = json!(eight.join(","));
-    let (logs, _guard) = Capture::start("warn");
-    emitting(by_body(), |event| event.attribute("plan", "paid").attribute("h", "2"))
+    members["messageattributes"] = json!(eight);
+    let emit = |event: oncebox::prelude::Message<Payment>| async move {
+        let event = oncebox::event::Emit::new(&*event).attribute("plan", "paid").attribute("h", "2");
+        Ok::<_, oncebox::prelude::HandlerError>(oncebox::prelude::Effects::new().emit(event))
+    };
+    crate::fixture::given()
+        .setting("ALLOW_MISTAKES", "attribute-dropped")
+        .function(|env| env.consumer("payments", ()).on(emit))
         .when(cloud_event(&members))
         .then_applied()
         .then_emitted::<Payment>(|_, event| {
             let sent: Vec<&str> = event.extensions.attributes().map(|(name, _)| name).collect();
             assert_eq!((sent, event.extensions.get("g")), (vec!["a", "b", "c", "d", "e", "f", "h", "plan"], Some("1")));
         });
-    assert!(logs.text().contains(r#""extension":"g""#), "{}", logs.text());
 }
 
 #[test]

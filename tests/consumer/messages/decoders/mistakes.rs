@@ -1,12 +1,13 @@
-//! A decoder that does not do what its author meant is reported.
+//! A decoder that does not do what its author meant stops its event, unless that does no harm.
 
+use oncebox::consumer::Consumer;
 use oncebox::decode::{self, Decoder, attribute, sns};
-use oncebox_testing::SqsMessage;
+use oncebox_testing::{Scenario, SqsMessage};
 use serde_json::{Value, json};
 
 use super::{decoding, message, on_event_bus, plain, plain_decoder};
 use crate::fixture::Does::Pay;
-use crate::fixture::paid;
+use crate::fixture::{builder, given, handle, paid};
 
 /// One attempt of a producer that makes a new CloudEvent id for each.
 fn attempt(id: &str) -> Value {
@@ -22,8 +23,19 @@ fn mistakes(decoder: impl Into<Decoder>, sent: SqsMessage) -> Vec<&'static str> 
     decoding([decoder]).when(sent).then_applied().kit().mistakes()
 }
 
+fn stops(decoder: impl Into<Decoder>, sent: SqsMessage) -> Vec<&'static str> {
+    decoding([decoder]).when(sent).then_transient("stopped by mistake").then_nothing_written().kit().mistakes()
+}
+
+/// Returns a deployment with another decoder, on the tables of an earlier one.
+fn redeployed(earlier: &Scenario<Consumer>, decoder: decode::Json) -> Scenario<Consumer> {
+    let rows = earlier.kit().memory().items("inbox").into_iter();
+    rows.fold(given().strict(), |given, row| given.item("inbox", row))
+        .consumer(|kit| builder(kit).decode(decoder).on(handle).build())
+}
+
 #[test]
-fn a_business_id_that_a_cloud_event_overrules_is_reported() {
+fn a_business_id_that_a_cloud_event_overrules_is_stopped() {
     let on_bus = |id| on_event_bus(id, "billing", &attempt(id));
     let event_bridge = decode::event_bridge().id("/detail/data/invoice").data("/detail/data");
     for (decoder, sent) in [
@@ -31,8 +43,45 @@ fn a_business_id_that_a_cloud_event_overrules_is_reported() {
         (by_invoice(), ["1", "2"].map(on_bus)),
         (event_bridge, ["1", "2"].map(on_bus)),
     ] {
-        let twice = decoding([decoder]).when_batch(sent.iter().map(message)).then_item("accounts", ["a"], paid(2));
-        assert_eq!(twice.kit().mistakes(), ["decoder-skipped"]);
+        let twice = decoding([decoder]).when_batch(sent.iter().map(message)).then_transient(".when(…)");
+        assert_eq!(twice.then_nothing_written().kit().mistakes(), ["decoder-skipped"]);
+    }
+}
+
+#[test]
+fn a_cloud_event_that_was_applied_stays_a_duplicate_before_and_after_its_decoder_claims_it() {
+    let earlier = decoding([plain_decoder()]).when(message(&attempt("1"))).then_applied();
+    redeployed(&earlier, by_invoice()).when(message(&attempt("1"))).then_duplicate();
+    let claimed =
+        redeployed(&earlier, by_invoice().when("/type", "Payment")).when(message(&attempt("1"))).then_duplicate();
+    let mut next = attempt("2");
+    next["data"]["invoice"] = json!("i-8");
+    claimed.when(message(&next)).then_applied().redelivered().then_duplicate();
+}
+
+#[test]
+fn a_partners_event_is_stopped_until_its_source_is_named_which_can_keep_its_key() {
+    const FIRST: &str = "aws.partner/stripe.com/ed_1";
+    let decoder = || decode::event_bridge().id("/detail/eventId");
+    let through = |source, id| message(&on_event_bus(source, source, &plain(id, Pay)));
+    assert_eq!(stops(decoder(), through(FIRST, "e-1")), ["partner-source"]);
+    assert!(mistakes(decoder(), through("shop", "e-1")).is_empty());
+
+    let earlier = decoding([decoder().source("/source")]).when(through(FIRST, "e-1")).then_applied();
+    redeployed(&earlier, decoder()).when(through(FIRST, "e-1")).then_duplicate();
+    let second = "aws.partner/stripe.com/ed_2";
+    redeployed(&earlier, decoder().source(decode::constant(FIRST)))
+        .when_batch([through(FIRST, "e-1"), through(second, "e-1"), through(second, "e-2"), through(FIRST, "e-2")])
+        .then_verdicts(["duplicate", "duplicate", "applied", "duplicate"]);
+}
+
+#[test]
+fn a_time_with_a_zone_and_without_an_offset_is_malformed() {
+    let at = |time: &str| decoding([plain_decoder().time("/at")]).when(with(json!({ "at": time })));
+    at("2027-01-15T08:00:00[Europe/Berlin]")
+        .then_quarantined(oncebox::quarantine::Reason::Malformed, "also needs its offset");
+    for time in ["2027-01-15T08:00:00+01:00[Europe/Berlin]", "2027-01-15T07:00:00[UTC]", "2027-01-15T07:00:00"] {
+        at(time).then_applied();
     }
 }
 
@@ -68,7 +117,7 @@ fn with(fields: Value) -> SqsMessage {
 }
 
 #[test]
-fn a_pointer_with_a_typo_is_reported() {
+fn a_pointer_with_a_typo_is_stopped_unless_it_is_that_of_the_subject_or_the_trace() {
     for (decoder, sent) in [
         (plain_decoder().schema_version("/verison"), with(json!({"version": 2}))),
         (plain_decoder().schema_version("/schema_version"), with(json!({"schemaVersion": 2}))),
@@ -76,11 +125,20 @@ fn a_pointer_with_a_typo_is_reported() {
         (plain_decoder().extension("tenant", "/tennant"), with(json!({"tenant": "t"}))),
         (plain_decoder().extension("tenant", "/mata/tenant"), with(json!({"meta": {"tenant": "t"}}))),
         (plain_decoder().extension("tenant", attribute("Tenant")), with(json!({})).attribute("tenantId", "t")),
-        (plain_decoder().subject("/acount"), with(json!({}))),
         (plain_decoder().time("/Time"), with(json!({"time": 1_800_000_000}))),
     ] {
-        assert_eq!(mistakes(decoder.clone(), sent), ["decoder-field-missing"], "{decoder:?}");
+        assert_eq!(stops(decoder.clone(), sent), ["decoder-field-missing"], "{decoder:?}");
     }
+    for decoder in [plain_decoder().subject("/acount"), plain_decoder().traceparent("/traceParent")] {
+        assert_eq!(mistakes(decoder, with(json!({"traceparent": "x"}))), ["decoder-field-missing"]);
+    }
+}
+
+#[test]
+fn a_later_version_whose_pointer_is_wrong_is_retried_even_if_its_data_does_not_fit() {
+    let sent = || with(json!({"schemaVersion": 2, "account": {"id": "a"}}));
+    assert_eq!(stops(plain_decoder().schema_version("/schema_version"), sent()), ["decoder-field-missing"]);
+    decoding([plain_decoder().schema_version("/schemaVersion")]).when(sent()).then_transient("version 2");
 }
 
 #[test]
