@@ -84,7 +84,7 @@ async fn the_commit_refuses_extensions_that_cloudevents_or_aws_do_not_allow() {
         assert!(error.contains(problem) && !error.contains("SECRET"), "{error}");
     }
     assert!(fixture.rows().is_empty());
-    commit(with_attributes(8).attribute("a0", "again").extension("note", &half_a_message)).await.unwrap();
+    commit(with_attributes(8).attribute("a0", "SECRET").extension("note", &half_a_message)).await.unwrap();
 }
 
 #[test]

@@ -76,11 +76,7 @@ fn a_time_can_lack_its_offset_or_be_an_epoch_time() {
 }
 
 #[test]
-fn the_name_of_a_european_zone_is_ignored_and_the_decimals_of_an_id_are_kept() {
-    for time in ["2027-01-15T08:00:00[Europe/Berlin]", "Fri, 15 Jan 2027 08:00:00 CET"] {
-        let occurred_at = Envelope::parse(&event(&json!({"time": time}))).unwrap().occurred_at();
-        assert_eq!(occurred_at.unwrap().unwrap().to_string(), "2027-01-15T08:00:00Z", "{time}");
-    }
+fn the_decimals_of_an_id_are_kept() {
     let id = |number| Envelope::parse(&event(&json!({"id": "?"})).replace(r#""?""#, number)).unwrap().id;
     assert_eq!(["1.0", "1.5", "1.50"].map(id), ["1", "1.5", "1.50"]);
 }

@@ -135,7 +135,7 @@ impl Webhook {
         });
         let consumer = Consumer::new("mail", database(Slow(memory.clone(), Arc::clone(&requests))));
         let consumer = consumer.inbox("inbox").quarantine(table).queue(queue.clone()).decode(decoder);
-        let consumer = consumer.on_type("Opened", handle).build().unwrap();
+        let consumer = consumer.on_type("Opened", handle).acknowledge_unhandled().build().unwrap();
         Self { is_fifo, database: database(memory.clone()), memory, consumer, queue, handler, requests }
     }
 

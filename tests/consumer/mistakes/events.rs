@@ -41,7 +41,7 @@ macro_rules! assert_stops {
         assert_eq!(stopped.then_transient($name).then_nothing_written().kit().mistakes(), [$name]);
         // A program with its own main builds its transaction outside of any request.
         let transaction = { let $all = Transaction::new(); $wrong };
-        let producer = given().producer(|kit| kit.outbox()).when_called(async |outbox| outbox.commit(transaction).await);
+        let producer = given().producer(|kit| kit.outbox().routes(ROUTES.parse().unwrap())).when_called(async |outbox| outbox.commit(transaction).await);
         let producer = producer.then_returned(|result| assert!(matches!(result, Err(CommitError::Stopped(_))), "{result:?}"));
         assert_eq!(producer.then_nothing_written().kit().mistakes(), [$name]);
 

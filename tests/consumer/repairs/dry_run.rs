@@ -60,7 +60,7 @@ impl Test {
 
 #[tokio::test(start_paused = true)]
 async fn a_delivery_does_what_the_dry_run_says() {
-    let test = Test::new(|builder| builder.on(handle));
+    let test = Test::new(|builder| builder.on(handle).ignore(["Other"]));
     let old = |id: &str| event_json(id, "a", Pay).replacen('{', r#"{"time":"2026-01-01T00:00:00Z","#, 1);
     for (body, expected) in [
         (event_json("1", "a", Pay), "applied"),

@@ -18,7 +18,7 @@ async fn deliver(effect: Effect, events: &[(String, String)]) -> (MemoryStore, H
         let operation = if fastrand::bool() { Operation::Put } else { Operation::Update };
         store.on(operation, fastrand::choice(faults).unwrap());
     }
-    let builder = Consumer::new("things", database(store)).concurrency(fastrand::usize(1..10));
+    let builder = Consumer::new("things", database(store)).ignore(["Ignored"]).concurrency(fastrand::usize(1..10));
     let (consumer, clock) = (effect(builder).build().unwrap(), PausedClock::start());
     // With little time, a lost response can stay lost.
     let timeout = if fastrand::bool() { 230 } else { 10_000 };

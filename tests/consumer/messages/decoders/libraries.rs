@@ -151,7 +151,7 @@ fn a_missing_field_is_reported_with_its_cause() {
         (by_body().extension("tenant", attribute("Tenant")), notification("Paid"), "found no extension in"),
     ] {
         let (logs, _guard) = Capture::start("warn");
-        accepting(decoder).when(sent).then_applied().republished();
+        accepting(decoder).when(sent).republished();
         assert_eq!(logs.text().matches(cause).count(), 1, "{}", logs.text());
     }
     for (decoder, cause) in [
@@ -201,7 +201,7 @@ fn inherited_attributes_that_do_not_fit_stay_extensions_if_that_is_allowed() {
     };
     crate::fixture::given()
         .setting("ALLOW_MISTAKES", "attribute-dropped")
-        .function(|env| env.consumer("payments", ()).on(emit))
+        .function(|env| env.consumer("payments", ()).on_type("Paid", emit))
         .when(cloud_event(&members))
         .then_applied()
         .then_emitted::<Payment>(|_, event| {

@@ -48,7 +48,7 @@ impl Bank {
     }
 
     fn builder(&self) -> Builder {
-        Consumer::new("payments", self.database.clone()).inbox("inbox").quarantine("quarantine")
+        Consumer::new("payments", self.database.clone()).inbox("inbox").quarantine("quarantine").acknowledge_unhandled()
     }
 
     fn paying(&self) -> Consumer {
