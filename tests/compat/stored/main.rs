@@ -5,6 +5,7 @@
 
 #[macro_use]
 mod scenarios;
+mod receipts;
 mod requests;
 mod since_133ab433;
 mod since_24ee5f33;
