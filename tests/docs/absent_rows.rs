@@ -1,4 +1,4 @@
-//! What docs/how-to/reads.md says about a row that is absent from a list.
+//! What docs/guarantees.md says about a row that is absent from an unchecked list.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -36,7 +36,9 @@ enum Decides {
 async fn hold(asked: Message<Asked>, reads: Reads, decides: Decides) -> Result<Effects, HandlerError> {
     let (Asked { user, show, seat }, now) = (&*asked, asked.now().as_second());
     let seats = Table::new("seats", ["show", "seat"]);
-    let live: Vec<Hold> = reads.all(seats.list(show).filter(move |hold: Hold| hold.expires_at > now)).await?;
+    let live: Vec<Hold> = reads
+        .all(seats.unchecked().list(show).filter(move |hold: Hold| hold.expires_at > now))
+        .await?;
     if live.iter().any(|hold| hold.seat == *seat) {
         return Ok(Effects::new());
     }

@@ -15,7 +15,7 @@ struct SoldOut {
 oncebox::event!(SoldOut = "SoldOut", aggregate "Order", id order_id);
 
 async fn sell(order: Message<OrderPlaced>, reads: Reads, stock: Table) -> Result<Effects, HandlerError> {
-    let Some(Article { available: 1.. }) = reads.get_item(&stock, "ticket").await? else {
+    let Some(Article { available: 1.. }) = reads.get_item(&stock.unchecked(), "ticket").await? else {
         return Ok(Effects::new().emit(SoldOut { order_id: order.order_id.clone() }));
     };
     Ok(Effects::new().apply(stock.item("ticket").subtract("available", 1).leaving_at_least(0)))
@@ -49,12 +49,12 @@ fn an_article_without_its_number_is_an_error() {
 }
 
 #[test]
-fn without_the_floor_each_buyer_gets_another_ticket_number() {
+fn with_a_checked_read_each_buyer_gets_another_ticket_number() {
     let sell = async |order: Message<OrderPlaced>, reads: Reads, stock: Table| {
         let Some(Article { available: number @ 1.. }) = reads.get_item(&stock, "ticket").await? else {
             return Ok(Effects::new().emit(SoldOut { order_id: order.order_id.clone() }));
         };
-        let effects = Effects::new().apply(stock.item("ticket").subtract("available", 1));
+        let effects = Effects::new().apply(stock.item("ticket").subtract("available", 1).leaving_at_least(0));
         Ok::<_, HandlerError>(effects.apply(stock.item(&order.order_id).set("number", number)))
     };
     let sales = move |env: &'static Env| env.consumer("sales", env.table("STOCK_TABLE", ["sku"])).on(sell);

@@ -72,7 +72,7 @@ async fn take(event: Message<SeatsRequested>, tours: Table) -> Result<Effects, H
 }
 
 fn tours(env: &Env) -> impl Function {
-    env.consumer("tours", env.table("TOURS_TABLE", ["id"]).checked()).on(book).on(advance)
+    env.consumer("tours", env.table("TOURS_TABLE", ["id"])).on(book).on(advance)
 }
 
 /// `attributes` is `null` for a missing item.

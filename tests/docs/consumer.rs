@@ -85,7 +85,7 @@ mod reading {
     }
 
     pub fn inventory(env: &Env) -> impl Function {
-        env.consumer("inventory", env.table("STOCK_TABLE", ["sku"]).checked())
+        env.consumer("inventory", env.table("STOCK_TABLE", ["sku"]))
             .outbox(env.outbox())
             .on(reserve)
     }

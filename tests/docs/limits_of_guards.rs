@@ -1,4 +1,4 @@
-//! The races that a guard alone does not prevent, each without and with the remedy that the manual states.
+//! The races that neither guards nor checks prevent, each without and with the remedy that the manual states.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ async fn count(reads: &Reads) -> Result<u64, HandlerError> {
 #[test]
 fn after_a_call_only_a_new_read_or_an_addition_keeps_another_writers_update() {
     async fn call(how: Message<String>, reads: Reads) -> Result<HttpCall, HandlerError> {
-        let before = count(&reads).await?;
+        let before = reads.get_item::<Counter>(&items().unchecked(), "a").await?.unwrap().n;
         let call = HttpCall::idempotent(Request::post("/mails").json(&before)?, Duration::from_hours(1));
         Ok(call.then(move |_, reads| {
             let (how, item) = (how.clone(), items().item("a"));
@@ -63,7 +63,7 @@ fn after_a_call_only_a_new_read_or_an_addition_keeps_another_writers_update() {
 }
 
 #[test]
-fn only_a_plain_struct_guards_an_attribute_that_is_missing() {
+fn in_an_unchecked_table_only_a_plain_struct_guards_an_attribute_that_is_missing() {
     #[derive(Deserialize)]
     struct Plain {
         balance: Option<u64>,
@@ -84,14 +84,13 @@ fn only_a_plain_struct_guards_an_attribute_that_is_missing() {
         Account { balance: Option<u64> },
     }
     async fn close_if_empty(shape: Message<String>, reads: Reads) -> Result<Effects, HandlerError> {
+        let table = items().unchecked();
         let balance = match shape.as_str() {
-            "plain" => reads.get_item::<Plain>(&items(), "a").await?.unwrap().balance,
-            "flattened" => reads.get_item::<Flattened>(&items(), "a").await?.unwrap().fields.balance,
-            "tagged" => reads.get_item(&items(), "a").await?.and_then(|Tagged::Account { balance }| balance),
-            "untagged" => {
-                reads.get_item(&items(), "a").await?.and_then(|Untagged::Account { balance }| balance)
-            }
-            _ => reads.get_item::<Value>(&items(), "a").await?.unwrap()["balance"].as_u64(),
+            "plain" => reads.get_item::<Plain>(&table, "a").await?.unwrap().balance,
+            "flattened" => reads.get_item::<Flattened>(&table, "a").await?.unwrap().fields.balance,
+            "tagged" => reads.get_item(&table, "a").await?.and_then(|Tagged::Account { balance }| balance),
+            "untagged" => reads.get_item(&table, "a").await?.and_then(|Untagged::Account { balance }| balance),
+            _ => reads.get_item::<Value>(&table, "a").await?.unwrap()["balance"].as_u64(),
         };
         Ok(if balance.is_none() { Effects::new().apply(items().item("a").delete()) } else { Effects::new() })
     }
@@ -117,8 +116,7 @@ fn only_a_number_that_grows_guards_the_content_of_a_list() {
         seat: u8,
     }
     async fn book(_: Message<String>, reads: Reads) -> Result<Effects, HandlerError> {
-        let bookings = Table::new("bookings", ["show", "user"]);
-        count(&reads).await?;
+        let bookings = Table::new("bookings", ["show", "user"]).guarded_by(&items(), "n");
         if reads.all::<Booking>(bookings.list("a")).await?.iter().any(|booking| booking.seat == 2) {
             return Ok(Effects::new());
         }
@@ -141,28 +139,20 @@ fn only_a_number_that_grows_guards_the_content_of_a_list() {
     }
 }
 
-/// While one handler finds no booking for a hall, another books it.
-#[test]
-fn a_handler_that_changes_no_row_of_its_list_must_check_the_parent() {
-    async fn mark_as_free(how: Message<String>, reads: Reads) -> Result<Effects, HandlerError> {
-        count(&reads).await?;
-        if !reads.all::<Value>(Table::new("bookings", ["hall", "user"]).list("a")).await?.is_empty() {
-            return Ok(Effects::new());
-        }
-        let effects = Effects::new().apply(items().item("sign").set("is_free", true));
-        Ok(if *how == "checks" { effects.apply(items().item("a")) } else { effects })
-    }
-    for (how, is_marked) in [("only reads", true), ("checks", false)] {
-        let scenario = given(json!({"id": "a", "n": 0}))
-            .table("bookings", ["hall", "user"])
-            .function(|env| env.consumer("halls", ()).on_type("Step", mark_as_free))
-            .before_commit(|memory| {
-                memory.put_value("bookings", json!({"hall": "a", "user": "bob"}));
-                memory.put_value("items", json!({"id": "a", "n": 1}));
-            })
-            .when(does(how))
-            .then_applied();
-        assert_eq!(scenario.kit().memory().value::<Value>("items", "sign").is_some(), is_marked, "{how}");
+#[tokio::test]
+async fn outside_of_an_event_or_request_only_the_reads_of_the_closure_are_checked() {
+    for (is_inside, copy) in [(false, 1), (true, 2)] {
+        let memory = MemoryStore::new().table("items", ["id"]);
+        memory.put_value("items", json!({"id": "a", "n": 1}));
+        let outbox = Outbox::new(database(memory.clone()), "outbox", "/test");
+        let outside = count(&Reads::new(database(memory.clone()))).await.unwrap();
+        let decide = async |reads: Reads| {
+            let n = if is_inside { count(&reads).await? } else { outside };
+            memory.put_value("items", json!({"id": "a", "n": 2}));
+            Ok::<_, Error>((Transaction::new().apply(items().item("copy").set("n", n)), ()))
+        };
+        outbox.run(decide).await.unwrap();
+        assert_eq!(memory.value::<Value>("items", "copy").unwrap()["n"], copy);
     }
 }
 
@@ -175,7 +165,10 @@ fn an_item_from_an_index_is_collected_once_if_its_second_read_decides() {
     }
     async fn collect(_: Message<String>, reads: Reads) -> Result<Effects, HandlerError> {
         let mut effects = Effects::new();
-        for found in reads.all::<Invoice>(items().list("open").index("by_status", ["status"])).await? {
+        for found in reads
+            .all::<Invoice>(items().unchecked().list("open").index("by_status", ["status"]))
+            .await?
+        {
             let invoice: Option<Invoice> = reads.get_item(&items(), &found.id).await?;
             if invoice.is_some_and(|invoice| invoice.status == "open") {
                 effects = effects.apply(items().item(found.id).set("status", "collected").add("n", 1));

@@ -26,12 +26,14 @@ mod large_jobs;
 mod late_events;
 mod ledger;
 mod limits_of_guards;
+mod lists;
 mod money;
 mod opentelemetry;
 #[rustfmt::skip] // It has the default format, as in the reader's project.
 #[path = "../../templates/starter/src/lib.rs"]
 mod orders;
 mod other_items;
+mod prices;
 mod producer;
 mod read_model;
 mod readme;

@@ -1,16 +1,15 @@
-//! "Decide by another item" and "Decide by a list" of docs/how-to/tables.md, with their races from testing.md.
+//! "Decide by another item" of docs/how-to/tables.md, with its race from testing.md.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use axum::Router;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use axum::routing::{MethodRouter, post};
-use axum::{Json, Router};
+use axum::routing::post;
 use oncebox::prelude::*;
 use oncebox_testing::{Given, HttpRequest, Run, System};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 #[derive(Serialize, Deserialize)]
 struct InvoiceSent {
@@ -32,10 +31,7 @@ struct Billing {
 
 /// The state of both the consumer and the router.
 fn billing(env: &Env) -> Billing {
-    Billing {
-        invoices: env.table("INVOICES_TABLE", ["id"]).checked(),
-        accounts: env.table("ACCOUNTS_TABLE", ["id"]).checked(),
-    }
+    Billing { invoices: env.table("INVOICES_TABLE", ["id"]), accounts: env.table("ACCOUNTS_TABLE", ["id"]) }
 }
 
 #[derive(Default, Deserialize)]
@@ -79,7 +75,8 @@ fn side(env: &Env, name: &str) -> Billing {
     if env.setting_or("UNCHECKED", String::new()) != name {
         return billing(env);
     }
-    Billing { invoices: env.table("INVOICES_TABLE", ["id"]), accounts: env.table("ACCOUNTS_TABLE", ["id"]) }
+    let Billing { invoices, accounts } = billing(env);
+    Billing { invoices: invoices.unchecked(), accounts: accounts.unchecked() }
 }
 
 fn billing_api(env: &Env) -> impl Function {
@@ -106,7 +103,7 @@ fn a_paid_account_is_not_suspended(run: &mut Run) {
 }
 
 #[track_caller]
-fn assert_fails(system: System, test: fn(&mut Run)) {
+pub fn assert_fails(system: System, test: fn(&mut Run)) {
     let failure = catch_unwind(AssertUnwindSafe(|| system.run(test))).unwrap_err();
     let message = failure.downcast_ref::<String>().unwrap();
     assert!(message.contains("right` failed"), "{message}");
@@ -129,125 +126,4 @@ fn an_unpaid_account_is_suspended_until_it_pays() {
         run.request(billing_api, HttpRequest::post("/accounts/a-1/payments", ()).key("key-1"));
         assert_eq!(run.item("accounts", "a-1")["is_suspended"], false);
     });
-}
-
-#[derive(Clone)]
-struct Teams {
-    teams: Table,
-    members: Table,
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-struct Member {
-    team_id: String,
-    name: String,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Team {
-    is_archived: bool,
-    #[allow(dead_code, reason = "the commit compares it")]
-    changes: u64,
-}
-
-async fn join(commit: Commit, State(app): State<Teams>, Json(new): Json<Member>) -> Response {
-    let join = async |reads: Reads| {
-        let team: Team = reads.get_item(&app.teams, &new.team_id).await?.unwrap_or_default();
-        if team.is_archived {
-            return Err(ApiError::new(409, "the team is archived"));
-        }
-        let raise = app.teams.item(&new.team_id).add("changes", 1);
-        Ok((Transaction::new().apply(app.members.insert(&new)).apply(raise), ()))
-    };
-    commit.run(join).await
-}
-
-async fn archive(commit: Commit, State(app): State<Teams>, Path(id): Path<String>) -> Response {
-    let archive = async |reads: Reads| {
-        let _: Option<Team> = reads.get_item(&app.teams, &id).await?;
-        let members: Vec<Member> = reads.all(app.members.list(&id)).await?;
-        if !members.is_empty() {
-            return Err(ApiError::new(409, "the team has members"));
-        }
-        Ok((Transaction::new().apply(app.teams.item(&id).set("is_archived", true)), ()))
-    };
-    commit.run(archive).await
-}
-
-/// Returns the sample's routes, unless a setting names the part of the protection that they lack.
-fn team_routes(without: String) -> [MethodRouter<Teams>; 2] {
-    #[derive(Deserialize)]
-    struct WithoutChanges {
-        is_archived: Option<bool>,
-    }
-    let careless_join = async |commit: Commit, State(app): State<Teams>, Json(new): Json<Member>| {
-        let join = async |reads: Reads| {
-            if reads.get_item(&app.teams, &new.team_id).await?.is_some_and(|team: Team| team.is_archived) {
-                return Err(ApiError::new(409, "the team is archived"));
-            }
-            Ok((Transaction::new().apply(app.members.insert(&new)), ()))
-        };
-        commit.run(join).await
-    };
-    let lacks = without.clone();
-    let careless_archive = async move |commit: Commit, State(app): State<Teams>, Path(id): Path<String>| {
-        let archive = async |reads: Reads| {
-            if lacks == "field" {
-                reads.get_item::<WithoutChanges>(&app.teams, &id).await?;
-            }
-            if !reads.all::<Member>(app.members.list(&id)).await?.is_empty() {
-                return Err(ApiError::new(409, "the team has members"));
-            }
-            if lacks == "order" {
-                reads.get_item::<Team>(&app.teams, &id).await?;
-            }
-            Ok((Transaction::new().apply(app.teams.item(&id).set("is_archived", true)), ()))
-        };
-        commit.run(archive).await
-    };
-    match without.as_str() {
-        "nothing" => [post(join), post(archive)],
-        "raise" => [post(careless_join), post(archive)],
-        _ => [post(join), post(careless_archive)],
-    }
-}
-
-fn team_api(env: &Env) -> impl Function {
-    let [join, archive] = team_routes(env.setting("WITHOUT"));
-    let teams = env.table("TEAMS_TABLE", ["id"]).checked();
-    let app = Teams { teams, members: env.table("MEMBERS_TABLE", ["team_id", "name"]) };
-    env.router(
-        "teams",
-        Router::new()
-            .route("/members", join)
-            .route("/teams/{id}/archive", archive)
-            .with_state(app),
-    )
-}
-
-fn teams(without: &str) -> Given {
-    Given::new()
-        .strict()
-        .table("teams", ["id"])
-        .table("members", ["team_id", "name"])
-        .setting("WITHOUT", without)
-}
-
-fn only_one_of_joining_and_archiving_succeeds(run: &mut Run) {
-    let join = HttpRequest::post("/members", json!({"team_id": "red", "name": "ann"})).key("key-1");
-    let archive = HttpRequest::post("/teams/red/archive", ()).key("key-2");
-    let responses = run.race(team_api, [join, archive]);
-    assert_eq!(responses.iter().filter(|response| response.status() == 200).count(), 1);
-}
-
-#[test]
-fn a_decision_by_a_list_needs_every_part_of_its_protection() {
-    let stored = |without| teams(without).put("teams", json!({"id": "red"}));
-    for given in [teams("nothing"), stored("nothing")] {
-        given.system().crash_at_every_request().run(only_one_of_joining_and_archiving_succeeds);
-    }
-    for without in ["raise", "read", "field", "order"] {
-        assert_fails(stored(without).system(), only_one_of_joining_and_archiving_succeeds);
-    }
 }

@@ -92,7 +92,7 @@ async fn time_out(event: Message<WaitEnded>, reads: Reads, sagas: Table) -> Resu
 }
 
 pub fn fulfilment(env: &Env) -> impl Function {
-    env.consumer("fulfilment", env.table("SAGAS_TABLE", ["order_id"]).checked())
+    env.consumer("fulfilment", env.table("SAGAS_TABLE", ["order_id"]))
         .on(paid)
         .on(packed)
         .on(time_out)

@@ -72,7 +72,7 @@ fn the_newest_time_is_kept_also_for_a_new_item() {
 
 fn shipping(env: &Env) -> impl Function {
     let (accounts, orders) =
-        (env.table("ACCOUNTS_TABLE", ["account_id"]).checked(), env.table("ORDERS_TABLE", ["order_id"]));
+        (env.table("ACCOUNTS_TABLE", ["account_id"]), env.table("ORDERS_TABLE", ["order_id"]));
     let parcels = env.table("PARCELS_TABLE", ["order_id", "position"]);
     env.consumer("shipping", App { accounts, orders, parcels }).on(ship)
 }

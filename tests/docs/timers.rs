@@ -63,10 +63,7 @@ async fn expire(event: Message<HoldEnded>, reads: Reads, reservations: Table) ->
 }
 
 fn holds(env: &Env) -> impl Function {
-    env.consumer("holds", env.table("RESERVATIONS_TABLE", ["id"]).checked())
-        .on(hold)
-        .on(pay)
-        .on(expire)
+    env.consumer("holds", env.table("RESERVATIONS_TABLE", ["id"])).on(hold).on(pay).on(expire)
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -257,7 +254,7 @@ fn a_stored_deadline_refuses_what_has_happened_after_it_and_no_late_delivery() {
         }
         Ok(Effects::new().apply(auctions.item("a").set("winner", &event.id)))
     }
-    let wire = |env: &Env| env.consumer("bids", env.table("AUCTIONS_TABLE", ["id"]).checked()).on(bid);
+    let wire = |env: &Env| env.consumer("bids", env.table("AUCTIONS_TABLE", ["id"])).on(bid);
     let auction = json!({"id": "a", "ends_at": "2027-01-15T08:01:00Z"});
     let given = Given::new().strict().table("auctions", ["id"]).put("auctions", auction);
     given.system().function(wire, Subscription::all()).run(|run| {

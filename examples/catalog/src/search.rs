@@ -6,7 +6,8 @@ use std::time::Duration;
 
 /// Keeps one document for each product in an external search index.
 pub fn search(env: &Env) -> impl Function {
-    env.consumer("search", env.table("PRODUCTS_TABLE", ["sku"]))
+    // A row can change during its call. `compare` or the event of that change then sends it again.
+    env.consumer("search", env.table("PRODUCTS_TABLE", ["sku"]).unchecked())
         .http(env.provider("SEARCH"))
         .on(send::<ProductChanged>)
         .on(send::<ProductSnapshot>)

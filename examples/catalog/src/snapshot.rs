@@ -17,7 +17,8 @@ struct Progress {
 
 /// Emits the next products of the publisher's table, including tombstones.
 pub fn snapshot(env: &Env) -> impl Function {
-    env.producer(env.table("PRODUCTS_TABLE", ["sku"]), scan)
+    // A row can change after the scan. Copies then skip its event, whose version is older.
+    env.producer(env.table("PRODUCTS_TABLE", ["sku"]).unchecked(), scan)
 }
 
 async fn scan(mut progress: Progress, outbox: Outbox, products: Table) -> Result<Progress, Error> {

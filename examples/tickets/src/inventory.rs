@@ -27,7 +27,7 @@ async fn hold(
         let change = tables.set_status(&event.reservation_id, status);
         change.if_eq("status", "reserved")
     };
-    if tables.concert(&reads, &order.concert_id).await?.available < quantity {
+    if tables.available(&reads, &order.concert_id).await? < quantity {
         let sold_out = Effects::new().apply(mark("sold_out"));
         return Ok(sold_out.emit(SoldOut { reservation_id }));
     }

@@ -35,8 +35,8 @@ async fn book(charge: Message<Charge>, reads: Reads, tables: Tables) -> Result<E
         "reserved" => return Err("the seats are not held yet".into()),
         other => return Err(Permanent::new(format!("refund: the reservation is {other}")).into()),
     }
-    let concert = tables.concert(&reads, &reservation.concert_id).await?;
-    let account = tables.accounts.item(concert.organiser_id);
+    let organiser = tables.organiser(&reads, &reservation.concert_id).await?;
+    let account = tables.accounts.item(organiser);
     Ok(Effects::new()
         .apply(tables.set_status(id, "paid"))
         .apply(account.add("balance_cents", charge.amount))

@@ -1,5 +1,5 @@
 use crate::events::{Order, SeatsReserved};
-use crate::tables::{ConcertRow, Tables};
+use crate::tables::{Concert, Tables, live};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -26,8 +26,13 @@ async fn create(
         if order.seats.quantity == 0 {
             return Err(ApiError::new(400, "the quantity must be at least 1"));
         }
-        let row = reads.get_item(&tables.concerts, &order.concert_id).await?;
-        if row.and_then(ConcertRow::live).is_none() {
+        // All buyers read this item, and `inventory` decides by it again, so it needs no check.
+        let concerts = tables.concerts.unchecked();
+        let found: Option<Concert> = reads.get_item(&concerts, &order.concert_id).await?;
+        if found
+            .and_then(|concert| live(concert.organiser_id))
+            .is_none()
+        {
             return Err(ApiError::new(404, "there is no such concert"));
         }
         let reservation_id = commit.new_id();

@@ -9,25 +9,25 @@ pub struct Reservation {
     pub status: String,
 }
 
-/// The tombstone of a deleted concert has no organiser.
+/// A commit checks every field that was read, so this lacks `available`, which keeps changing.
 #[derive(serde::Deserialize)]
-pub struct ConcertRow {
+pub struct Concert {
+    pub organiser_id: Option<String>,
+}
+
+#[derive(serde::Deserialize)]
+struct Stock {
     available: Option<u32>,
     organiser_id: Option<String>,
 }
 
-impl ConcertRow {
-    pub fn live(self) -> Option<Concert> {
-        Some(Concert {
-            available: self.available.unwrap_or(0),
-            organiser_id: self.organiser_id.filter(|id| !id.is_empty())?,
-        })
-    }
+/// Returns the organiser, unless the row is the tombstone of a deleted concert.
+pub fn live(organiser_id: Option<String>) -> Option<String> {
+    organiser_id.filter(|id| !id.is_empty())
 }
 
-pub struct Concert {
-    pub available: u32,
-    pub organiser_id: String,
+fn no_concert() -> HandlerError {
+    HandlerError::permanent("the concert does not exist")
 }
 
 #[derive(Clone)]
@@ -46,10 +46,16 @@ impl Tables {
         }
     }
 
-    pub async fn concert(&self, reads: &Reads, id: &str) -> Result<Concert, HandlerError> {
-        let row = reads.get_item(&self.concerts, id).await?;
-        let concert = row.and_then(ConcertRow::live);
-        concert.ok_or(HandlerError::permanent("the concert does not exist"))
+    pub async fn organiser(&self, reads: &Reads, id: &str) -> Result<String, HandlerError> {
+        let found: Option<Concert> = reads.get_item(&self.concerts, id).await?;
+        live(found.and_then(|concert| concert.organiser_id)).ok_or_else(no_concert)
+    }
+
+    pub async fn available(&self, reads: &Reads, id: &str) -> Result<u32, HandlerError> {
+        let found: Option<Stock> = reads.get_item(&self.concerts, id).await?;
+        let stock = found.ok_or_else(no_concert)?;
+        live(stock.organiser_id).ok_or_else(no_concert)?;
+        Ok(stock.available.unwrap_or(0))
     }
 
     pub fn set_status(&self, id: &str, status: &str) -> Write {

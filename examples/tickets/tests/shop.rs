@@ -211,6 +211,26 @@ fn the_loser_of_a_race_is_sold_out() {
 }
 
 #[test]
+fn a_reservation_does_not_check_its_concert() {
+    tables(3)
+        .producer_function(reserve)
+        .before_commit(|tables| tables.put_value("concerts", json!({ "concert_id": "c-1" })))
+        .when_requested(post("key-1", order(2)))
+        .then_status(201);
+}
+
+#[test]
+fn a_payment_goes_to_the_organiser_at_its_commit() {
+    let sold = json!({ "concert_id": "c-1", "organiser_id": "org-2" });
+    with_reservation(3, "held")
+        .function(payments)
+        .before_commit(move |tables| tables.put_value("concerts", &sold))
+        .when(webhook("r-1"))
+        .then_has("accounts", "org-2", json!({ "balance_cents": 9000 }))
+        .then_no_item("accounts", ["org-1"]);
+}
+
+#[test]
 fn each_charge_is_credited_once_whatever_the_ids_of_its_events() {
     shop(4).run(|shop| {
         let [first, second] = ["key-1", "key-2"].map(|key| {

@@ -44,7 +44,8 @@ async fn reserve(
 ) -> Result<Effects, HandlerError> {
     // Only this chain of handlers numbers an order's events. A route that changed the order would use the same numbers.
     let (line, sequence) = (event.line.clone(), event.next_sequence());
-    let rejection = match reads.get_item(&stock, &line.sku).await? {
+    // Every order changes the stock. The floor below protects it, and a rejection was true when the stock was read.
+    let rejection = match reads.get_item(&stock.unchecked(), &line.sku).await? {
         None => Some(Rejection::UnknownSku),
         Some(Stock { available }) if available < u64::from(line.quantity) => Some(Rejection::OutOfStock),
         Some(_) => None,

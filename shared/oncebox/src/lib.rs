@@ -4,8 +4,8 @@
 //! transaction, and a relay publishes the event. A consumer commits the event's effect together with an inbox row. A copy of
 //! the event finds that row, and changes nothing.
 //!
-//! This page shows the common API. `use oncebox::prelude::*` imports most of it. Before you write a handler, read the manual's six
-//! rules, in `docs/how-to/consumer.md#six-rules`. Code that breaks one can pay twice or lose an event, without any error.
+//! This page shows the common API. `use oncebox::prelude::*` imports most of it. Before you write a handler, read the manual's five
+//! rules, in `docs/how-to/consumer.md#five-rules`. Code that breaks one can pay twice or lose an event, without any error.
 //!
 //! # Consume events
 //! This is a whole Lambda function. If SQS delivers an order twice, it is counted once:

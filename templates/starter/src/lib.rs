@@ -26,7 +26,7 @@ pub fn producer(env: &Env) -> impl Function {
         .route("/orders", post(place))
         .route("/orders/{order_id}", get(show))
         .route("/accounts/{account_id}/orders", get(list));
-    let orders = env.table("ORDERS_TABLE", ["order_id"]).checked();
+    let orders = env.table("ORDERS_TABLE", ["order_id"]);
     env.router("place-order", routes.with_state(orders))
 }
 
@@ -88,8 +88,7 @@ async fn list(
 
 /// Wires the consumer. Its name is permanent: under a new name, a replay applies old events again.
 pub fn consumer(env: &Env) -> impl Function {
-    // If a handler decides by an item of a checked table, it commits only if that is unchanged.
-    let accounts = env.table("ACCOUNTS_TABLE", ["account_id"]).checked();
+    let accounts = env.table("ACCOUNTS_TABLE", ["account_id"]);
     env.consumer("charge-order", accounts).on(charge)
 }
 

@@ -42,7 +42,8 @@ async fn create(rows: &[Value], reads: Reads, products: &Table) -> Result<Transa
         // The key of an index cannot be empty.
         product.category.take_if(|category| category.is_empty());
 
-        let old = reads.get_item(products, &product.sku).await?.and_then(version_of_tombstone);
+        // No commit can check a row that is read into a map, so the condition below protects it.
+        let old = reads.get_item(&products.unchecked(), &product.sku).await?.and_then(version_of_tombstone);
         let version = old.unwrap_or(0) + 1;
         product.version = version;
         let write = product.write_to(products);

@@ -24,8 +24,9 @@ struct Member {
 }
 
 async fn grant(job: Message<BonusDue>, reads: Reads, app: Table) -> Result<Effects, HandlerError> {
-    let list = app.list(&job.team_id).begins_with("MEMBER#").limit(25).after(job.after.as_ref());
-    let page = reads.page::<Member>(list).await?;
+    // Members can join while the job runs. Those that it writes are still guarded.
+    let members = app.unchecked().list(&job.team_id).begins_with("MEMBER#");
+    let page = reads.page::<Member>(members.limit(25).after(job.after.as_ref())).await?;
     let mut effects = Effects::new();
     for member in page.items.iter().filter(|member| member.name.is_some()) {
         effects = effects.apply(app.item((&job.team_id, &member.sk)).add("points", 10));

@@ -63,7 +63,7 @@ async fn refund(due: Message<RefundDue>) -> Result<HttpCall, HandlerError> {
 }
 
 fn payments(env: &Env) -> impl Function {
-    let orders = env.table("ORDERS_TABLE", ["order_id"]).checked();
+    let orders = env.table("ORDERS_TABLE", ["order_id"]);
     env.consumer("payments", orders)
         .http(env.provider("BANK"))
         .on(cancel)

@@ -48,7 +48,7 @@ async fn pay(due: Message<PayoutDue>, table: Table) -> Result<HttpCall, HandlerE
 }
 
 pub fn payouts(env: &Env) -> impl Function {
-    let accounts = env.table("ACCOUNTS_TABLE", ["account_id"]).checked();
+    let accounts = env.table("ACCOUNTS_TABLE", ["account_id"]);
     env.consumer("payouts", accounts).http(env.provider("BANK")).on(decide).on(pay)
 }
 

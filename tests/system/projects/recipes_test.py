@@ -1,4 +1,4 @@
-"""Follows the manual in a new project: publishing directly, API Gateway, copying the ticket shop, and deciding by a checked table.
+"""Follows the manual in a new project: publishing directly, API Gateway, copying the ticket shop, and deciding by another item.
 
 Not named test_*.py, because it compiles the projects: `make check-recipes` runs it by name.
 """
@@ -23,8 +23,8 @@ TEMPLATE = PROJECT / "template.yaml"
 FOLDERS = {"CARGO_BUILD_BUILD_DIR": str(starter_test.TARGET), "CARGO_TARGET_DIR": str(OWN_BINARIES.parent)}
 DECIDES_BY_ORDER = """
 pub fn consumer(env: &Env) -> impl Function {
-    let orders = env.table("ORDERS_TABLE", ["order_id"]).checked();
-    let accounts = env.table("ACCOUNTS_TABLE", ["account_id"]).checked();
+    let orders = env.table("ORDERS_TABLE", ["order_id"]);
+    let accounts = env.table("ACCOUNTS_TABLE", ["account_id"]);
     env.consumer("charge-order", (orders, accounts)).on(charge)
 }
 
