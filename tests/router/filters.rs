@@ -3,9 +3,12 @@
 use std::cell::Cell;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 
+use axum::extract::Path;
+use axum::routing::get;
+use axum::{Json, Router};
 use oncebox::dynamodb::{List, Write};
 use oncebox::prelude::*;
-use oncebox_testing::{Given, item, number, text};
+use oncebox_testing::{Given, HttpRequest, item, number, text};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -72,7 +75,7 @@ fn one_match_in_ten_thousand_rows_is_found_page_by_page() {
 }
 
 #[test]
-fn a_filter_changes_no_token() {
+fn a_filter_changes_no_token_outside_of_a_route() {
     reading(given([line(1), note(2), line(3)]), async |reads| {
         let plain = reads.page::<Value>(app().scan().limit(2)).await.unwrap();
         let filtered = reads.page::<Line>(lines(app().scan()).limit(2)).await.unwrap();
@@ -109,18 +112,54 @@ fn only_kept_rows_exceed_the_limit_of_all() {
 }
 
 #[test]
-fn a_filter_sees_only_what_its_index_projects() {
+fn a_filter_on_a_field_that_its_index_lacks_fails_with_the_cause() {
     #[derive(Deserialize)]
     struct Row {
         deleted_at: Option<String>,
     }
-    for (projected, listed) in [(&["deleted_at"][..], 1), (&[], 2)] {
-        let given = given([line(1), with(line(2), "deleted_at", "today")]);
-        reading(given.index_with("app", "narrow", ["shop"], projected), async |reads| {
-            let list = app().list("s").index("narrow", ["shop"]).filter(|row: Row| row.deleted_at.is_none());
-            assert_eq!(reads.all::<Value>(list).await.unwrap().len(), listed);
+    let deleted = || with(line(2), "deleted_at", "today");
+    for list in [app().list("s"), app().scan()] {
+        let list = list.index("narrow", ["shop"]).filter(|row: Row| row.deleted_at.is_none());
+        reading(given([line(1), deleted()]).index_with("app", "narrow", ["shop"], &[]), async |reads| {
+            let error = reads.all::<Value>(list.clone()).await.unwrap_err().to_string();
+            assert!(error.contains("does not project") && error.contains("deleted_at"), "{error}");
         });
+        for (second, listed, requests) in [(deleted(), 1, 1), (line(2), 2, 2)] {
+            let given = given([line(1), second]).index_with("app", "narrow", ["shop"], &["deleted_at"]);
+            let read = async |reads: &Reads| assert_eq!(reads.all::<Value>(list.clone()).await.unwrap().len(), listed);
+            assert_eq!(reading(given, read), requests);
+        }
     }
+}
+
+/// Follows the pages of a route. Returns the positions in each page with the one that its token names, and the last status.
+fn pages_of_route(kept: &[u32], limit: usize) -> Value {
+    let page = move |reads: Reads, Path(after): Path<String>| async move {
+        let list = app().list("ann@example.test");
+        let page = reads.page::<Line>(lines(list.clone()).limit(limit).after(after.strip_prefix('~'))).await?;
+        let following = reads.page::<Value>(list.after(page.next.as_ref())).await?.items.remove(0);
+        let named = page.next.as_ref().map(|_| following["position"].as_u64().unwrap() - 1);
+        let positions = Vec::from_iter(page.items.iter().map(|line| line.position));
+        Ok::<_, ApiError>(Json(json!({"page": [positions, named], "next": page.next})))
+    };
+    let routes = Router::new().route("/{after}", get(page));
+    let rows = (0..60).map(|at| if kept.contains(&at) { line(at) } else { note(at) });
+    let mut api = given(rows).producer_function(|env| env.router("api", routes)).when_requested(HttpRequest::get("/~"));
+    let mut pages = Vec::new();
+    loop {
+        let body = api.body();
+        pages.push(body.get("page").unwrap_or(&body["status"]).clone());
+        let Some(next) = body["next"].as_str() else { return pages.into() };
+        api = api.when_requested(HttpRequest::get(format!("/~{next}")));
+    }
+}
+
+#[test]
+fn the_token_of_a_route_names_only_a_row_of_its_page() {
+    assert_eq!(pages_of_route(&[0, 1, 30], 3), json!([[[0, 1], 1], [[30], 30], [[], null]]));
+    // Ten times the limit is not enough to find the next row, unless the limit is raised.
+    assert_eq!(pages_of_route(&[0, 31], 3), json!([[[0], 0], 500]));
+    assert_eq!(pages_of_route(&[0, 31], 4), json!([[[0], 0], [[31], 31], [[], null]]));
 }
 
 #[test]
@@ -164,13 +203,15 @@ fn mistakes_of<T: DeserializeOwned>(list: List, quantity: &str, write: fn(T) -> 
         Ok::<_, Error>((Transaction::new().apply(write(reads.all(list.clone()).await?.remove(0))), ()))
     };
     let api = given([]).item("app", item(row)).producer(|kit| kit.outbox());
-    api.when_called(async |outbox| outbox.run(decide).await.unwrap()).kit().mistakes()
+    api.when_called(async |outbox| outbox.run(decide).await).kit().mistakes()
 }
 
 #[test]
 fn a_filter_hides_no_mistake_of_a_put() {
-    for list in [lines(app().scan()), app().scan().filter(|row: Value| row["kind"] == "line")] {
-        assert_eq!(mistakes_of(list.clone(), "1", |line: Line| app().put(line)), ["put-erases-attribute"]);
+    let scan = || app().unchecked().scan();
+    for list in [lines(scan()), scan().filter(|row: Value| row["kind"] == "line")] {
+        assert!(mistakes_of(list.clone(), "1", |line: Line| app().put(line)).is_empty());
+        assert_eq!(mistakes_of(list.clone(), "1", |line: Line| app().put(json!(line))), ["put-erases-attribute"]);
         assert_eq!(mistakes_of(list, "0.12345678912345678912345", |row: Value| app().put(row)), ["put-changes-type"]);
     }
 }

@@ -365,3 +365,14 @@ async fn the_put_of_a_map_keeps_an_attribute_that_its_handler_has_read_and_an_ol
     // The handler first runs on the newer copy of a transfer, which fails at 30 ms.
     assert_eq!(rename_beside(&["debit", "slow read and transfer", "read and credit"], 10).await, expected);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_floor_drops_no_event_that_another_condition_would_quarantine() {
+    let pay = async |_: Message<u8>| {
+        let order = account('O').set("status", "paid").if_none("status");
+        Ok::<_, HandlerError>(debit('A', 5).apply_or(order, OnConditionFailed::Permanent("it is paid".into())))
+    };
+    let bank = Bank::with(&[('A', json!(5))]);
+    let verdicts = bank.verdicts(bank.consumer().on_type("Step", pay), batch([0; 3])).await;
+    assert_eq!((verdicts, bank.cents('A')), (vec!["applied", "permanent", "permanent"], 0));
+}

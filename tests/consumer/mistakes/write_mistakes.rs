@@ -1,4 +1,4 @@
-//! Writes that lose or change data are reported, and their remedies are not.
+//! Writes that would lose or change data are stopped, and their remedies are not.
 
 use std::collections::BTreeMap;
 
@@ -30,8 +30,9 @@ struct Account {
     paid: u32,
 }
 
+/// Its reads are unchecked, so that only the writes have mistakes.
 fn accounts() -> Table {
-    Table::new("accounts", ["id"])
+    Table::new("accounts", ["id"]).unchecked()
 }
 
 fn key() -> Item {
@@ -47,13 +48,23 @@ async fn read<T: serde::de::DeserializeOwned>(reads: &Reads) -> Result<T, Handle
     Ok(reads.get_item(&accounts(), "a").await?.unwrap())
 }
 
-/// Returns what a consumer reports for one event.
+/// Returns what a consumer reports for one event, which is then retried without a write.
 fn of_effects<F: Future<Output = Result<Effects, HandlerError>> + Send + 'static>(
     given: Given,
     handler: impl Fn(Reads) -> F + Send + Sync + 'static,
 ) -> Vec<&'static str> {
     let handle = move |_: Message<Payment>, reads: Reads| handler(reads);
-    given.consumer(|kit| builder(kit).on(handle).build()).when(payment("a", Pay)).kit().mistakes()
+    let scenario = given.consumer(|kit| builder(kit).on(handle).build()).when(payment("a", Pay));
+    let mistakes = scenario.kit().mistakes();
+    if !mistakes.is_empty() {
+        scenario.then_retried([0]).then_nothing_written();
+    }
+    mistakes
+}
+
+/// Reads the account, and puts only its key.
+async fn tombstone(reads: Reads) -> Result<Write, HandlerError> {
+    Ok(accounts().put(json!({"id": read::<Account>(&reads).await?.id})))
 }
 
 /// Returns what is reported for a write, which must be the same in a consumer and in a producer.
@@ -71,7 +82,7 @@ fn of_write<F: Future<Output = Result<Write, HandlerError>> + Send + 'static>(
 }
 
 #[test]
-fn a_put_that_only_adds_an_attribute_to_a_map_is_reported() {
+fn a_put_that_only_adds_an_attribute_to_a_map_is_stopped() {
     #[derive(Serialize, Deserialize)]
     struct Votes {
         id: String,
@@ -92,7 +103,7 @@ fn a_put_that_only_adds_an_attribute_to_a_map_is_reported() {
 }
 
 #[test]
-fn a_put_of_another_state_of_an_enum_is_not_reported() {
+fn a_put_of_another_state_of_an_enum_is_not_stopped() {
     #[derive(Serialize, Deserialize)]
     #[serde(tag = "state")]
     enum Order {
@@ -107,7 +118,7 @@ fn a_put_of_another_state_of_an_enum_is_not_reported() {
 }
 
 #[test]
-fn a_round_trip_that_changes_a_type_is_reported() {
+fn a_round_trip_that_changes_a_type_is_stopped() {
     let set = || AttributeValue::Ss(vec!["x".to_owned()]);
     let changed = [
         set(),
@@ -146,7 +157,7 @@ fn a_round_trip_that_changes_a_type_is_reported() {
 }
 
 #[test]
-fn rounding_is_not_reported_for_the_noise_of_floats_or_for_a_field_that_is_a_float() {
+fn rounding_is_not_stopped_for_the_noise_of_floats_or_for_a_field_that_is_a_float() {
     #[derive(Serialize, Deserialize)]
     struct Rated {
         id: String,
@@ -166,10 +177,7 @@ fn a_report_has_no_name_that_is_data() {
     let (logs, _guard) = oncebox_tests::Capture::start("warn");
     let given = || with("ann@example.com", AttributeValue::Ss(vec!["x".to_owned()]));
     assert_eq!(of_write(given, async |reads| Ok(accounts().put(read::<Value>(&reads).await?))), ["put-changes-type"]);
-    assert_eq!(
-        of_write(given, async |reads| Ok(accounts().put(read::<Account>(&reads).await?))),
-        ["put-erases-attribute"]
-    );
+    assert_eq!(of_write(given, tombstone), ["put-erases-attribute"]);
     assert!(logs.text().contains("a set as a list") && !logs.text().contains("ann@"), "{}", logs.text());
 }
 
@@ -219,14 +227,14 @@ fn a_report_names_the_attributes_that_a_put_erases() {
         let (logs, _guard) = oncebox_tests::Capture::start("warn");
         let mut stored = json!({"id": "a", "paid": 0, "tier": "x", "coupon": "x"});
         (0..addresses).for_each(|number| stored[format!("ann@{number}.test")] = json!("x"));
-        of_write(|| given().put("accounts", &stored), async |reads| Ok(accounts().put(read::<Account>(&reads).await?)));
+        of_write(|| given().put("accounts", &stored), tombstone);
         let logs = logs.text().replace('\\', "");
         assert!(logs.contains(r#"erases "coupon", "tier""#) && logs.contains(end) && !logs.contains("ann@"), "{logs}");
     }
 }
 
 #[test]
-fn a_put_of_a_struct_with_a_tag_is_reported_unless_it_drops_the_attribute_on_purpose() {
+fn a_whole_put_of_a_struct_with_a_tag_is_stopped_unless_it_drops_the_attribute_on_purpose() {
     #[derive(Serialize, Deserialize)]
     #[serde(tag = "type")]
     struct Tagged {
@@ -236,17 +244,17 @@ fn a_put_of_a_struct_with_a_tag_is_reported_unless_it_drops_the_attribute_on_pur
         _obsolete: String,
     }
     let stored = |name: &str| given().put("accounts", json!({"id": "a", "paid": 0, "type": "Tagged", name: "x"}));
-    let put = async |reads| Ok(accounts().put(read::<Tagged>(&reads).await?));
-    assert_eq!(of_write(|| stored("index_key"), put), ["put-erases-attribute"]);
-    assert_eq!(of_write(|| stored("obsolete"), put), NONE);
+    let put = async |reads| Ok(Effects::new().write(sdk_put("accounts", &read::<Tagged>(&reads).await?)));
+    assert_eq!(of_effects(stored("index_key"), put), ["put-erases-attribute"]);
+    assert_eq!(of_effects(stored("obsolete"), put), NONE);
     let replace =
         async |reads| read::<Tagged>(&reads).await.map(|_| accounts().put(json!({"id": "a", "type": "Closed"})));
     assert_eq!(of_write(|| stored("index_key"), replace), NONE);
 }
 
 #[test]
-fn a_put_of_a_struct_that_lacks_an_attribute_is_reported() {
-    let put = async |reads| Ok(accounts().put(read::<Account>(&reads).await?));
+fn a_put_of_another_type_is_stopped_if_it_only_erases_attributes() {
+    let put = tombstone;
     assert_eq!(of_write(|| with("event_date", text("x")), put), ["put-erases-attribute"]);
     assert_eq!(of_write(|| with("index_key", AttributeValue::Null(true)), put), NONE);
     assert_eq!(of_write(|| with("applied_by_payments_2027_01", number(1)), put), NONE);
@@ -260,15 +268,14 @@ fn wide() -> Given {
 }
 
 #[test]
-fn a_guard_that_does_not_fit_is_reported_and_still_covers_what_the_write_changes() {
+fn a_guard_that_does_not_fit_stops_its_write_or_covers_the_changes_if_that_is_allowed() {
     let count = async |_: Message<Payment>, reads: Reads| {
         let mut account: Value = read(&reads).await?;
         account["paid"] = json!(account["paid"].as_u64().unwrap() + 1);
         Ok::<_, HandlerError>(Effects::new().apply(accounts().put(account)))
     };
-    let scenario = wide().consumer(|kit| builder(kit).on(count).build());
-    let scenario = scenario.when_batch((0..5).map(|_| payment("a", Pay))).then_item("accounts", ["a"], paid(5));
-    assert_eq!(scenario.kit().mistakes(), ["guard-dropped"]);
+    let scenario = wide().setting("ALLOW_MISTAKES", "guard-dropped").consumer(|kit| builder(kit).on(count).build());
+    scenario.when_batch((0..5).map(|_| payment("a", Pay))).then_item("accounts", ["a"], paid(5));
 
     let all = async |reads| read::<Value>(&reads).await.map(|_| accounts().item("a").set("paid", 1));
     assert_eq!(of_write(wide, all), ["guard-dropped"]);
@@ -277,7 +284,7 @@ fn a_guard_that_does_not_fit_is_reported_and_still_covers_what_the_write_changes
 }
 
 #[test]
-fn a_write_that_cannot_be_matched_with_its_read_is_reported() {
+fn a_write_that_cannot_be_matched_with_its_read_is_stopped() {
     let by_arn = async |reads| {
         let table = Table::new("arn:aws:dynamodb:eu-central-1:000000000000:table/accounts", ["id"]);
         Ok(table.put(read::<Account>(&reads).await?))
@@ -286,7 +293,7 @@ fn a_write_that_cannot_be_matched_with_its_read_is_reported() {
 }
 
 #[test]
-fn a_put_after_a_call_of_what_was_read_before_it_is_reported() {
+fn a_put_after_a_call_of_what_was_read_before_it_is_stopped() {
     #[derive(Deserialize)]
     struct Status {
         closed: Option<bool>,
@@ -333,7 +340,10 @@ fn a_put_after_a_call_of_what_was_read_before_it_is_reported() {
             }))
         };
         let scenario = given().consumer(|kit| builder(kit).pending_calls("pending-calls").on(handle).build());
-        scenario.when(payment("a", Pay)).then_applied().kit().mistakes()
+        let scenario = scenario.when(payment("a", Pay));
+        let mistakes = scenario.kit().mistakes();
+        scenario.then_verdicts([if mistakes.is_empty() { "applied" } else { "transient" }]);
+        mistakes
     };
     for then in [Then::Puts, Then::PutsWithSdk, Then::PutsAfterReadOfHandler, Then::ReadsLessAndPuts] {
         assert_eq!(reported(then), ["unguarded-put"]);
@@ -344,7 +354,7 @@ fn a_put_after_a_call_of_what_was_read_before_it_is_reported() {
 }
 
 #[test]
-fn a_put_of_an_item_from_an_index_is_reported() {
+fn a_put_of_an_item_from_an_index_is_stopped() {
     async fn find(reads: &Reads) -> Result<Account, HandlerError> {
         let found: Vec<Account> = reads.all(accounts().list(0).index("by_paid", ["paid"])).await?;
         Ok(found.into_iter().find(|account| account.id == "a").unwrap())
@@ -352,6 +362,14 @@ fn a_put_of_an_item_from_an_index_is_reported() {
     let given = || given().index("accounts", "by_paid", ["paid"]);
     assert_eq!(of_write(given, async |reads| Ok(accounts().put(find(&reads).await?))), ["unguarded-put"]);
     assert_eq!(of_write(given, async |reads| Ok(accounts().put(find(&reads).await?).if_exists())), ["unguarded-put"]);
+    let conditional = async |reads| Ok(accounts().put(find(&reads).await?).if_eq("paid", 0));
+    assert_eq!(of_write(given, conditional), ["unguarded-put"]);
+    let after_narrow_read = async |reads| {
+        read::<serde::de::IgnoredAny>(&reads).await?;
+        Ok(accounts().put(find(&reads).await?).if_eq("paid", 0))
+    };
+    assert_eq!(of_write(given, after_narrow_read), ["unguarded-put"]);
+    assert_eq!(of_write(given, async |reads| Ok(accounts().replace(find(&reads).await?).if_eq("paid", 0))), NONE);
     let sdk = async |reads| Ok(Effects::new().write(sdk_put("accounts", &find(&reads).await?)));
     assert_eq!(of_effects(given(), sdk), ["unguarded-put"]);
     let again = async |reads| {
@@ -368,9 +386,9 @@ async fn read_outside(outbox: &Outbox) -> Account {
 }
 
 #[test]
-fn a_put_of_what_the_outbox_has_read_is_reported_within_one_invocation() {
+fn a_put_of_what_the_outbox_has_read_is_stopped_within_one_invocation() {
     let producer = || given().producer(|kit| kit.outbox());
-    let commit = async |outbox: &Outbox, write| drop(outbox.commit(Transaction::new().apply(write)).await.unwrap());
+    let commit = async |outbox: &Outbox, write| drop(outbox.commit(Transaction::new().apply(write)).await);
     let put = producer().when_called(async |outbox| commit(outbox, accounts().put(read_outside(outbox).await)).await);
     assert_eq!(put.kit().mistakes(), ["unguarded-put"]);
 
@@ -388,7 +406,7 @@ fn a_put_of_what_the_outbox_has_read_is_reported_within_one_invocation() {
 }
 
 #[test]
-fn a_route_that_puts_what_it_has_read_without_its_reads_is_reported() {
+fn a_route_that_puts_what_it_has_read_without_its_reads_is_stopped() {
     async fn outside(commit: Commit, State(outbox): State<Outbox>) -> axum::response::Response {
         let account = read_outside(&outbox).await;
         commit.run(async move |_| Ok((Transaction::new().apply(accounts().put(account)), ()))).await
@@ -398,10 +416,10 @@ fn a_route_that_puts_what_it_has_read_without_its_reads_is_reported() {
             .run(async |reads| Ok((Transaction::new().apply(accounts().put(read::<Account>(&reads).await?)), ())))
             .await
     }
-    for (path, reported) in [("/outside", &["unguarded-put"][..]), ("/inside", &[])] {
+    for (path, status, reported) in [("/outside", 500, &["unguarded-put"][..]), ("/inside", 200, &[])] {
         let routes = Router::new().route("/outside", post(outside)).route("/inside", post(inside));
         let api = given().producer_function(|env| env.router("api", routes.with_state(env.outbox())));
-        let api = api.when_requested(HttpRequest::post(path, ()).key("k").user("ann")).then_status(200);
+        let api = api.when_requested(HttpRequest::post(path, ()).key("k").user("ann")).then_status(status);
         assert_eq!(api.kit().mistakes(), reported);
     }
 }
@@ -423,7 +441,7 @@ fn what_one_event_reads_does_not_count_for_another() {
 }
 
 #[test]
-fn keeping_the_newest_value_of_an_attribute_that_is_missing_is_reported() {
+fn keeping_the_newest_value_of_an_attribute_that_is_missing_is_stopped() {
     const NOW: &str = "2027-01-15T08:00:00Z";
     let reported = ["compares-missing-attribute"];
     let newest = |table: Table, id: &str| table.item(id).set("at", NOW).if_lt("at", NOW);
@@ -464,7 +482,7 @@ fn keeping_the_newest_value_of_an_attribute_that_is_missing_is_reported() {
         Ok::<_, HandlerError>(change.only_if("#at < :at", [(":at", number(5))], OnConditionFailed::Stale))
     };
     let scenario = given().consumer(|kit| builder(kit).on(change).build()).when(payment("a", Pay));
-    assert_eq!(scenario.then_stale().kit().mistakes(), reported);
+    assert_eq!(scenario.then_retried([0]).then_nothing_written().kit().mistakes(), reported);
 
     let only_if_some = move |_| async move { Ok(newest(accounts(), "a").if_some("at")) };
     assert_eq!(of_write(|| with("at", AttributeValue::Null(true)), only_if_some), NONE);
@@ -479,7 +497,7 @@ fn keeping_the_newest_value_of_an_attribute_that_is_missing_is_reported() {
 }
 
 #[test]
-fn a_comparison_that_is_wrong_because_a_number_is_a_string_is_reported() {
+fn a_comparison_that_is_wrong_because_a_number_is_a_string_is_stopped() {
     let pay = |price: Value| accounts().item("a").set("paid", 1).if_ge("balance", price);
     let after_read = move |reads| async move { read::<Value>(&reads).await.map(|_| pay(json!("100"))) };
     assert_eq!(of_write(|| with("balance", text("9")), after_read), ["number-compared-as-text"]);
@@ -487,6 +505,10 @@ fn a_comparison_that_is_wrong_because_a_number_is_a_string_is_reported() {
         let blind = move |_| async move { Ok(pay(json!("9"))) };
         assert_eq!(of_write(|| with("balance", stored.clone()), blind), ["number-compared-as-text"]);
     }
+    assert_eq!(
+        of_write(|| with("balance", text("200")), move |_| async move { Ok(pay(json!(100))) }),
+        ["number-compared-as-text"]
+    );
     assert_eq!(of_write(|| with("balance", number(9)), move |_| async move { Ok(pay(json!(100))) }), NONE);
     assert_eq!(of_write(|| with("balance", text("009")), after_read), NONE);
 }
@@ -509,26 +531,137 @@ fn a_late_upsert_with_other_attributes_is_reported() {
 }
 
 #[test]
-fn a_path_that_is_taken_as_a_name_is_reported() {
+fn a_path_that_is_taken_as_a_name_is_stopped() {
     let given = || with("address", AttributeValue::M(item([("city", text("Bonn"))])));
     for (name, reported) in
         [("address.city", &["path-taken-as-name"][..]), ("items[0]", &["path-taken-as-name"]), ("example.com", &[])]
     {
         assert_eq!(of_write(given, move |_| async move { Ok(accounts().item("a").set(name, 1)) }), reported);
-        // The function must see it without the kit's table, from which the map is gone by then.
+        // After a read, the function sees it without the kit's table.
         let handle = move |_: Message<Payment>, reads: Reads| async move {
             read::<Account>(&reads).await?;
             Ok::<_, HandlerError>(Effects::new().apply(accounts().item("a").remove(name)))
         };
-        let scenario = given().consumer(|kit| builder(kit).on(handle).build());
-        let scenario =
-            scenario.before_commit(|memory: &MemoryStore| memory.put_value("accounts", json!({"id": "a", "paid": 0})));
-        assert_eq!(scenario.when(payment("a", Pay)).kit().mistakes(), reported);
+        let scenario = given().consumer(|kit| builder(kit).on(handle).build()).when(payment("a", Pay));
+        let is_sent = scenario.kit().store().calls().iter().any(|call| !call.actions.is_empty());
+        assert_eq!((&*scenario.kit().mistakes(), is_sent), (reported, reported.is_empty()));
+    }
+    let allowed = || given().setting("ALLOW_MISTAKES", "path-taken-as-name");
+    assert_eq!(of_write(allowed, async |_| Ok(accounts().item("a").set("address.city", 1))), NONE);
+}
+
+#[test]
+#[should_panic(expected = "mistake path-taken-as-name")]
+fn a_path_without_a_read_fails_its_test() {
+    let relocate = async |_: Message<Payment>| {
+        Ok::<_, HandlerError>(Effects::new().apply(accounts().item("a").set("address.city", "Ulm")))
+    };
+    let given = with("address", AttributeValue::M(item([("city", text("Bonn"))])));
+    given.consumer(|kit| builder(kit).on(relocate).build()).when(payment("a", Pay));
+}
+
+#[test]
+fn the_rust_name_of_a_renamed_field_is_stopped() {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Credits {
+        free_credits: u32,
+    }
+    let reported = |write: fn(Write, u32) -> Write| {
+        let decide =
+            move |reads| async move { Ok(write(accounts().item("a"), read::<Credits>(&reads).await?.free_credits)) };
+        of_write(|| with("freeCredits", number(5)), decide)
+    };
+    assert_eq!(reported(|write, credits| write.set("free_credits", credits - 1)), ["misspelled-attribute"]);
+    assert_eq!(reported(|write, _| write.add("paid", 1).if_none("free_credits")), ["misspelled-attribute"]);
+    assert_eq!(reported(|write, credits| write.set("freeCredits", credits - 1)), NONE);
+    assert_eq!(reported(|write, credits| write.set("free_credits", credits).remove("freeCredits")), NONE);
+}
+
+#[test]
+fn a_value_whose_text_has_another_order_is_stopped_whatever_the_item_has() {
+    #[derive(Serialize)]
+    enum Status {
+        Open,
+    }
+    #[derive(Serialize)]
+    #[serde(transparent)]
+    struct Money(bigdecimal::BigDecimal);
+    #[derive(Serialize)]
+    struct Day(&'static str);
+
+    let reported =
+        |write: Write| of_effects(given(), move |_| std::future::ready(Ok(Effects::new().apply(write.clone()))));
+    let pay = || accounts().item("a").add("paid", 1);
+    for write in [
+        pay().if_lt("status", Status::Open),
+        pay().if_ge("balance", Money(100.into())),
+        pay().if_lt("at", "2027-01-15T10:00:00+02:00"),
+        pay().if_lt("at", Some("2027-01-15T10:00:00.5-05:00[America/New_York]")),
+    ] {
+        assert_eq!(reported(write), ["number-compared-as-text"]);
+    }
+    for write in [
+        pay().if_ne("status", Status::Open),
+        pay().if_ge("balance", Money(100.into()).0),
+        pay().if_lt("day", Day("20270115")),
+        pay().if_lt("at", "2027-01-15T08:00:00+00:00"),
+        pay().if_lt("at", "2027-01-15T08:00:00Z#o-1"),
+    ] {
+        assert_eq!(reported(write), NONE);
     }
 }
 
 #[test]
-fn a_nested_update_with_a_placeholder_for_each_part_is_not_reported() {
+fn a_decimal_inside_a_wrapper_is_compared_as_a_number() {
+    #[derive(Serialize)]
+    struct Money(bigdecimal::BigDecimal);
+    let buy = async |_: Message<Payment>| {
+        let write = accounts().item("a").add("paid", 1).if_ge("balance", Money(100.into()));
+        Ok::<_, HandlerError>(Effects::new().apply_or(write, OnConditionFailed::Stale))
+    };
+    for (balance, verdict) in [("9", "stale"), ("0100", "applied")] {
+        let scenario = with("balance", text(balance)).strict().consumer(|kit| builder(kit).on(buy).build());
+        scenario.when(payment("a", Pay)).then_verdicts([verdict]);
+    }
+}
+
+#[test]
+fn an_upsert_that_skips_a_field_is_stopped_and_its_remedy_has_one_result_in_both_orders() {
+    #[derive(Serialize)]
+    struct Profile {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        phone: Option<u32>,
+    }
+    type Fill = fn(Upsert, Option<u32>) -> Upsert;
+    let deliver = |fill: Fill, order: [u64; 2]| {
+        let handle = move |event: Message<Payment>| async move {
+            let sequence = event.sequence().unwrap();
+            Ok::<_, HandlerError>(fill(Upsert::if_newer("accounts", key(), sequence), (sequence == 1).then_some(7)))
+        };
+        let scenario = given().consumer(|kit| builder(kit).on(handle).build());
+        let scenario =
+            order.iter().fold(scenario, |scenario, sequence| scenario.when(payment("a", Pay).sequence(*sequence)));
+        let account: Value = scenario.kit().memory().value("accounts", "a").unwrap();
+        (json!([account["version"], account["phone"]]), scenario.kit().mistakes())
+    };
+    let skips: Fill = |upsert, phone| upsert.set_all(&Profile { phone }).unwrap();
+    let stores_null: Fill = |upsert, phone| upsert.set_all(&json!({"phone": phone})).unwrap();
+    let sets_it: Fill = |upsert, phone| {
+        let upsert = upsert.set_all(&Profile { phone }).unwrap();
+        if phone.is_none() { upsert.set("phone", AttributeValue::Null(true)) } else { upsert }
+    };
+    for order in [[1, 2], [2, 1]] {
+        assert_eq!(deliver(skips, order), (json!([1, 7]), vec!["upsert-skips-field"]));
+        assert_eq!(
+            [deliver(stores_null, order), deliver(sets_it, order)],
+            [(); 2].map(|()| (json!([2, null]), vec![]))
+        );
+    }
+}
+
+#[test]
+fn a_nested_update_with_a_placeholder_for_each_part_is_not_stopped() {
     let nested = async |_: Message<Payment>, reads: Reads| {
         read::<Account>(&reads).await?;
         let update = Update::builder().table_name("accounts").set_key(Some(key())).update_expression("SET #a.#c = :c");
@@ -546,7 +679,7 @@ fn a_strict_test_says_how_to_allow_its_mistake() {
 }
 
 #[test]
-fn a_call_that_has_no_effect_is_reported() {
+fn a_call_that_has_no_effect_is_stopped() {
     let reported = |limit: usize| {
         of_effects(given(), move |reads| async move {
             assert_eq!(reads.all::<Account>(accounts().scan().limit(limit)).await?.len(), 3);
@@ -557,7 +690,7 @@ fn a_call_that_has_no_effect_is_reported() {
     assert_eq!(reported(3), NONE);
     let twice = async |outbox: &Outbox| {
         let request = |key: &str| IdempotentRequest::new("api", "ann", &key.parse().unwrap(), "");
-        outbox.commit(Transaction::new().idempotent(request("one")).idempotent(request("two"))).await.unwrap()
+        outbox.commit(Transaction::new().idempotent(request("one")).idempotent(request("two"))).await.unwrap_err()
     };
     assert_eq!(given().producer(|kit| kit.outbox()).when_called(twice).kit().mistakes(), ["argument-ignored"]);
 }

@@ -289,9 +289,10 @@ fn an_incomplete_check_is_reported() {
 }
 
 #[test]
-fn a_write_by_the_arn_gets_no_second_action_but_a_report() {
-    let scenario = consumer(given()).when(does("arn"));
-    assert!(transactions(&scenario).concat().iter().all(|action| action.condition_check.is_none()));
+fn a_write_by_the_arn_is_stopped_or_gets_no_second_action() {
+    let allowed = consumer(given().setting("ALLOW_MISTAKES", "guard-dropped")).when(does("arn"));
+    assert!(matches!(&transactions(&allowed)[0][..], [_, _, last] if last.update.is_some()));
+    let scenario = consumer(given()).when(does("arn")).then_nothing_written();
     assert_eq!(scenario.kit().mistakes(), ["guard-dropped"]);
 }
 

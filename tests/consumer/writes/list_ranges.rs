@@ -122,6 +122,26 @@ async fn the_rows_of_an_index_at_an_excluded_bound_cost_at_most_one_query() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_range_of_times_has_its_rows_however_many_digits_they_have() {
+    let seconds = ["00.5", "01", "01.2", "01.25", "01.251", "02", "02.000000001", "03"];
+    for (before, after) in [("", ""), ("paid#", ""), ("", "#o-1")] {
+        let key = |position: usize| format!("{before}2027-01-15T08:00:{}Z{after}", seconds[position]);
+        let reads = reads((0..seconds.len()).map(key), "");
+        let bounds = || (0..seconds.len()).flat_map(|at| [Included(at), Excluded(at)]).chain([Unbounded]);
+        for range in bounds().flat_map(|from| bounds().map(move |to| (from, to))) {
+            let mut expected = Vec::from_iter((0..seconds.len()).filter(|at| range.contains(at)).map(key));
+            expected.sort();
+            let list = rows().list("a").range((range.0.map(key), range.1.map(key))).limit(2);
+            assert_eq!(keys::<String>(&reads, list.clone(), None).await, expected, "{range:?}");
+            expected.reverse();
+            assert_eq!(keys::<String>(&reads, list.descending(), None).await, expected, "{range:?}");
+        }
+        let error = reads.all::<Value>(rows().list("a").range("2027-01-15T10:00:00+02:00"..)).await.unwrap_err();
+        assert!(error.to_string().contains("pass times in UTC"), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_token_that_its_range_has_left_gives_the_rest_of_the_range() {
     let reads = reads(0..10, "");
     let (up, down) = (|| rows().list("a").limit(2), || rows().list("a").limit(2).descending());

@@ -10,5 +10,6 @@ mod item_errors;
 mod list_ranges;
 mod own_data;
 mod parents;
+mod puts;
 mod stored_values;
 mod typed_writes;

@@ -1,5 +1,5 @@
 use aws_sdk_dynamodb::types::{AttributeValue, Put, ReturnValuesOnConditionCheckFailure, TransactWriteItem, Update};
-use oncebox::dynamodb::{CancelCode, CancelReason, Item, check_attribute_name};
+use oncebox::dynamodb::{CancelCode, CancelReason, Item, refuse_path};
 
 use super::expression::Placeholders;
 use super::key::{Key, check_length};
@@ -143,7 +143,10 @@ impl Action {
         check_length(key)?;
         let existing = table.get(key);
         // A function sees this mistake only in an item that its handler has read.
-        self.placeholders.names().for_each(|name| check_attribute_name(&self.table, name, existing));
+        self.placeholders
+            .names()
+            .try_for_each(|name| refuse_path(&self.table, name, existing))
+            .map_err(Rejection::unfit)?;
         if let Some(condition) = &self.condition {
             let item = AttributeValue::M(existing.cloned().unwrap_or_default());
             if !condition::holds(condition, &self.placeholders, &item)? {

@@ -50,10 +50,11 @@ impl Table {
     }
 
     /// Answers a query, or a scan if it has no key condition. Like DynamoDB, it ends a full page with a key even if no item follows.
-    pub(super) fn list(&self, request: QueryInput) -> Result<Page, Rejection> {
-        if request.filter_expression.is_some() || request.projection_expression.is_some() {
-            return Err(Rejection::unsupported("filters and projections in a query"));
+    pub(super) fn list(&self, mut request: QueryInput) -> Result<Page, Rejection> {
+        if request.filter_expression.is_some() {
+            return Err(Rejection::unsupported("filters in a query"));
         }
+        let selected = self.take_projection(&mut request)?;
         let index = request.index_name.as_deref();
         let schema = self.schema_of(index)?;
         if let Some(names) = &request.expression_attribute_names {
@@ -109,6 +110,25 @@ impl Table {
         found.truncate(limit);
         let keys = |item| self.schema.attributes(item).into_iter().chain(schema.attributes(item)).collect();
         let next = found.last().filter(|_| found.len() == limit).map(|(_, item)| keys(item));
-        Ok(Page { items: found.into_iter().map(|(_, item)| self.project(index, item)).collect(), next })
+        let mut items: Vec<_> = found.into_iter().map(|(_, item)| self.project(index, item)).collect();
+        if let Some(selected) = selected {
+            items.iter_mut().for_each(|item| item.retain(|name, _| selected.contains(name)));
+        }
+        Ok(Page { items, next })
+    }
+
+    /// Removes the projection and its placeholders from a request, and returns its attributes. A global index must have them.
+    fn take_projection(&self, request: &mut QueryInput) -> Result<Option<Vec<String>>, Rejection> {
+        let Some(projection) = request.projection_expression.take() else { return Ok(None) };
+        let mut names = request.expression_attribute_names.take().unwrap_or_default();
+        let selected: Option<Vec<_>> = projection.split(',').map(|alias| names.remove(alias.trim())).collect();
+        let selected = selected.ok_or_else(|| Rejection::unsupported("a projection of anything but placeholders"))?;
+        request.expression_attribute_names = Some(names).filter(|names| !names.is_empty());
+
+        let all: Item = selected.iter().map(|name| (name.clone(), AttributeValue::Null(true))).collect();
+        if self.project(request.index_name.as_deref(), &all).len() < all.len() {
+            return Err(Rejection::invalid("the index does not project an attribute of the projection"));
+        }
+        Ok(Some(selected))
     }
 }

@@ -155,6 +155,8 @@ impl Store for DynamoStore {
                 .table_name(table)
                 .set_index_name(request.index_name)
                 .set_consistent_read(request.consistent_read)
+                .set_projection_expression(request.projection_expression)
+                .set_expression_attribute_names(request.expression_attribute_names)
                 .set_exclusive_start_key(request.exclusive_start_key)
                 .set_limit(request.limit);
             return Box::pin(send_scan(scan));
@@ -166,6 +168,7 @@ impl Store for DynamoStore {
             .set_index_name(request.index_name)
             .set_consistent_read(request.consistent_read)
             .set_key_condition_expression(request.key_condition_expression)
+            .set_projection_expression(request.projection_expression)
             .set_expression_attribute_names(request.expression_attribute_names)
             .set_expression_attribute_values(request.expression_attribute_values)
             .set_scan_index_forward(request.scan_index_forward)

@@ -61,8 +61,9 @@ pub use store::{Page, Query, Store};
 pub(crate) use structs::mismatch;
 pub use structs::{NotAnItem, to_item};
 pub(crate) use table::{
-    Action, Actions, INVALID_KEY, INVALID_TOKEN, Intent, ListCheck, Orderings, Review, TOKEN_REFUSAL, Written,
+    Action, Actions, Consequence, INVALID_KEY, INVALID_TOKEN, Intent, ListCheck, Orderings, Outline, Review,
+    TOKEN_REFUSAL, Written, check_attribute_name, parses,
 };
 pub use table::{IntoAttribute, List, ListPage, Table, Write};
 #[doc(hidden)]
-pub use table::{check_attribute_name, from_item};
+pub use table::{from_item, refuse_path};

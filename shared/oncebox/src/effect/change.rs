@@ -262,8 +262,11 @@ impl ConditionalEffect for ChangeOnce {
         };
         let value_of = |token: &str| values.iter().find(|(name, _)| name == token).map(|(_, value)| value);
         let written = |name: &str| self.change.item.written(name);
-        Orderings::parse(expression, |token| token.strip_prefix('#'), value_of, written)
-            .check(&self.change.item.table, existing);
+        Orderings::parse(expression, |token| token.strip_prefix('#'), value_of, written).check(
+            &self.change.item.table,
+            existing,
+            *on_false == OnConditionFailed::Stale,
+        );
         match on_false {
             OnConditionFailed::Rerun => Existing::Changed,
             OnConditionFailed::Permanent(reason) => Existing::Permanent(reason.clone()),

@@ -86,6 +86,8 @@ pub(crate) use conditional::{ConditionalEffect, Existing, Gap, WriteKind, Writer
 pub use effects::{Effects, OnConditionFailed};
 #[cfg(feature = "consumer")]
 pub use insert::Insert;
+#[cfg(feature = "router")]
+pub(crate) use lists::in_route;
 pub(crate) use outgoing::{Outgoing, TimerChange, TimerKey};
 pub use reads::Reads;
 pub(crate) use reads::get_without_run;

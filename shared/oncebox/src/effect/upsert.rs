@@ -3,7 +3,7 @@ use serde::Serialize;
 
 use super::conditional::{ConditionalEffect, Existing, Gap, Writer};
 use super::versioned::{Expect, VersionedWrite};
-use crate::dynamodb::{Checksum, ConditionalWrite, Footprint, Item, NotAnItem, to_item};
+use crate::dynamodb::{Checksum, ConditionalWrite, Footprint, Item, NotAnItem, Outline, to_item};
 use crate::telemetry::{Mistake, redacted_name};
 
 /// Writes the state of one item if its version is newer.
@@ -13,9 +13,8 @@ use crate::telemetry::{Mistake, redacted_name};
 /// If events carry changes, use [`Upsert::next`] or [`Effects`](super::Effects).
 ///
 /// It saves a read, but has two limits. The view in "Keep a read model" (`docs/how-to/read-model.md`) has neither.
-/// * **It cannot remove an attribute.** One that an event omits, as with `skip_serializing_if`, keeps its old value. Write
-///   `NULL` for a missing value, which is how `None` is stored. DynamoDB refuses `NULL` in the key of an index, so an item
-///   can never leave an index.
+/// * **It cannot remove an attribute.** Write `NULL` for a missing value, which is how `None` is stored. DynamoDB refuses
+///   `NULL` in the key of an index, so an item can never leave an index.
 /// * **A snapshot cannot repair its item.** Another event with the item's version is quarantined.
 ///
 /// The item keeps the version in `version`, and who wrote it in `event_id`, `event_hash` and `event_consumer`. Other code
@@ -58,7 +57,11 @@ use crate::telemetry::{Mistake, redacted_name};
 /// If the entity is created again, its producer must [continue its sequence](crate::event::Emit::sequence).
 #[derive(Debug)]
 #[must_use = "the item is written only if the handler returns this"]
-pub struct Upsert(VersionedWrite);
+pub struct Upsert(
+    VersionedWrite,
+    /// The fields that the structs of `set_all` have skipped.
+    Vec<&'static str>,
+);
 
 /// Applies every event of an entity once and in order to one item; created by [`Upsert::next`].
 ///
@@ -104,7 +107,7 @@ impl Upsert {
     /// Let every event type set the same attributes, or use [`next`](Self::next). A late event is stale, so an attribute
     /// that the newer event has not set keeps its older value.
     pub fn if_newer(table: impl Into<String>, key: Item, version: u64) -> Self {
-        Self(VersionedWrite::new(table.into(), key, version))
+        Self(VersionedWrite::new(table.into(), key, version), Vec::new())
     }
 
     /// Writes the item if `sequence` follows its version. See [`UpsertNext`].
@@ -120,10 +123,16 @@ impl Upsert {
 
     /// Sets the fields of a struct as attributes, except for those that repeat the key or the version.
     ///
+    /// A field that `skip_serializing_if` omits stops the event, unless you [`set`](Self::set) it. Its value would depend on the
+    /// order of the events. That goes unnoticed in a struct with `#[serde(flatten)]`.
+    ///
     /// # Errors
     /// Returns [`NotAnItem`] if `serde_dynamo` cannot convert the value.
     pub fn set_all(mut self, value: &impl Serialize) -> Result<Self, NotAnItem> {
         self.0.item.set_all(to_item(value)?);
+        if let Outline::Struct { skipped, .. } = Outline::of(value) {
+            self.1.extend(skipped);
+        }
         Ok(self)
     }
 
@@ -178,6 +187,12 @@ impl UpsertNext {
 
 impl ConditionalEffect for Upsert {
     fn write(&self, writer: Writer<'_>) -> Result<ConditionalWrite, String> {
+        if let Some(field) = self.1.iter().find(|field| !self.0.has_attribute(field)) {
+            Mistake::UpsertSkipsField.report(format_args!(
+                "an upsert of {} skips {field:?}, which then keeps an older value only if that event came first",
+                self.0.item.table
+            ));
+        }
         self.0.write(writer, Expect::Older)
     }
 

@@ -6,7 +6,7 @@ use super::attempt::{Attempt, explain_failure, invalid_action, stale};
 use super::fingerprint::Fingerprint;
 use super::{Committer, Delivery, Verdict, unless_stopped};
 use crate::dynamodb::guard::Seen;
-use crate::dynamodb::{Address, FIRST_WRITE, INBOX_ROW, Intent, PendingCommit, WriteError};
+use crate::dynamodb::{Address, Consequence, FIRST_WRITE, INBOX_ROW, Intent, PendingCommit, WriteError};
 use crate::effect::{ConditionalEffect, Effects, OnConditionFailed};
 use crate::inbox::TransactionFailure;
 use crate::telemetry::Mistake;
@@ -44,7 +44,11 @@ impl Committer {
         let seen = delivery.turn.end_run();
         let (writes, mut intents) = effects.actions.build(&seen).map_err(Verdict::Permanent)?;
         for (intent, policy) in intents.iter_mut().zip(&effects.on_condition_failed) {
-            intent.drops_event = *policy == OnConditionFailed::Stale;
+            intent.consequence = match policy {
+                OnConditionFailed::Stale => Consequence::Dropped,
+                OnConditionFailed::Rerun => Consequence::Repeated,
+                OnConditionFailed::Permanent(_) => Consequence::Quarantined,
+            };
         }
         let fingerprint = self.note_writes(&writes, &intents, &seen, &effects.outgoing, delivery);
 
@@ -61,13 +65,21 @@ impl Committer {
         // Send them as one transaction. If the inbox row exists, DynamoDB writes nothing, and the event is a duplicate.
         let last = actions.len() - 1;
         let timer = |address: Address<'_>| self.outbox.as_ref()?.timer_at(address);
+        let findings = (FIRST_WRITE..).zip(&intents).filter_map(|(at, intent)| Some((at, intent.finding.clone()?)));
+        let findings = Vec::from_iter(findings);
         let commit = PendingCommit::of_effects(actions, intents, timer, seen, key.partition_key());
         let explain = |error: &WriteError| match key.explain(error, INBOX_ROW) {
             TransactionFailure::ConditionFailed(positions) if end_call.is_some() && positions.contains(&last) => {
                 Attempt::Done(Verdict::Transient("another delivery has taken over the HTTP call".to_owned()))
             }
             TransactionFailure::Retryable if error.has_invalid_action() => invalid_action(error),
-            failure => explain_failure(failure, error, &effects.on_condition_failed),
+            failure => {
+                // A condition that is false by mistake must neither drop the event nor quarantine it.
+                if let TransactionFailure::ConditionFailed(positions) = &failure {
+                    findings.iter().filter(|(at, _)| positions.contains(at)).for_each(|(_, finding)| finding.report());
+                }
+                explain_failure(failure, error, &effects.on_condition_failed)
+            }
         };
         Ok(self.transact(commit, rows, delivery, explain).await)
     }

@@ -29,12 +29,13 @@ impl Fingerprint {
     }
 
     /// Returns `None` if no action writes. Conditions do not count. Only the redo of a handler that emits needs `changed`.
-    pub(super) fn of_actions(actions: &[TransactWriteItem], seen: &Seen, emits: bool) -> Option<Self> {
+    pub(super) fn of_actions(actions: &[&TransactWriteItem], seen: &Seen, emits: bool) -> Option<Self> {
         // For `saw`, a check counts as a write, as it does in the receipts of earlier releases.
-        let is_written = |read: Address<'_>| actions.iter().filter_map(Address::of).any(|write| write.is_same(read));
+        let is_written =
+            |read: Address<'_>| actions.iter().copied().filter_map(Address::of).any(|write| write.is_same(read));
         let wrote = actions.iter().filter_map(|action| of_action(action, None)).sum();
         let before = |action| seen.of(Address::of(action)?).next()?.item.as_deref();
-        let changes = actions.iter().filter_map(|action| of_action(action, before(action)));
+        let changes = actions.iter().copied().filter_map(|action| of_action(action, before(action)));
         let changed = if emits && !seen.sightings.is_empty() { changes.sum() } else { wrote };
         let has_write = actions.iter().any(|action| action.condition_check.is_none());
         has_write.then(|| Self { wrote, changed, saw: of_reads(seen, is_written) })

@@ -66,7 +66,7 @@ impl ReceiptNotes {
     }
 
     /// Notes which items the handler has read, and which its effects write.
-    pub(super) fn note_items(&self, actions: &[TransactWriteItem], intents: &[Intent], seen: &Seen) {
+    pub(super) fn note_items(&self, actions: &[&TransactWriteItem], intents: &[Intent], seen: &Seen) {
         let notes = &mut *lock(&self.after_restore);
         // A query counts as a read of its whole table, because a new item can change its result.
         let queries = seen.queried.iter().map(|table| Written::new(table, None, false));
@@ -74,7 +74,7 @@ impl ReceiptNotes {
         notes.reads = queries.chain(others.map(|one| Written::new(&one.table, Some(&one.id), false))).collect();
 
         (notes.items, notes.footprints, notes.updates) = Default::default();
-        let mut updates = actions.iter().filter_map(TransactWriteItem::update);
+        let mut updates = actions.iter().filter_map(|action| action.update());
         notes.has_condition = updates.any(|update| update.condition_expression.is_some());
         for (action, intent) in actions.iter().zip(intents) {
             let Some(address) = Address::of(action) else { continue };

@@ -30,7 +30,7 @@ use serde::de::DeserializeOwned;
 
 use super::missing::Missing;
 use super::{Countdowns, Destination, Routes, Row, Transaction};
-use crate::dynamodb::guard::{self, Run, Seen, View};
+use crate::dynamodb::guard::{self, Run, Seen};
 use crate::dynamodb::{
     Address, CancelCode, CancelReason, Database, FailedWrite, Intent, Item, ItemId, Review, StoreError, Table,
     WriteError, check_size,
@@ -282,7 +282,7 @@ impl Outbox {
         table: &Table,
         key: impl serde::Serialize,
     ) -> Result<Option<T>, StoreError> {
-        let read = table.sighting(key, View::of::<T>())?;
+        let read = table.sighting_as::<T>(key)?;
         if read.is_checked && Run::current().is_none() && !Mistake::UncheckedRead.is_allowed_by(&self.database.reporter)
         {
             let problem = "no commit can check a read outside of an event or a request; read the item in the closure of \

@@ -61,33 +61,39 @@ mistakes! {
         "In the same commit, add 1 to the number that guarded_by names, as in .apply(parents.item(key).add(\"changes\", 1)).";
 
     // Writes.
-    GuardDropped = "guard-dropped", Alarm,
+    GuardDropped = "guard-dropped", Stop,
         "Read the item into a struct with fewer fields, write less in one transaction, and use one Table for the read and \
-         the write. Give a put that creates an item the condition attribute_not_exists.";
+         the write.";
     GuardKeepsFailing = "guard-keeps-failing", Warning,
-        "Read the item into a struct without these fields, and write it with an update instead of a put. If the code only \
-         reads the item, and it may be out of date at the commit, read it through table.unchecked().";
-    UnguardedPut = "unguarded-put", Alarm,
+        "Read the item into a struct without these fields. If the code only reads the item, \
+         and it may be out of date at the commit, read it through table.unchecked().";
+    UnguardedPut = "unguarded-put", Stop,
         "Read the whole item by its key with the Reads that belongs to this commit. If the new values do not depend on the \
          earlier read, you can instead change only those with table.item(key).";
-    UnguardedNewAttribute = "unguarded-new-attribute", Warning,
+    UnguardedNewAttribute = "unguarded-new-attribute", Stop,
         "Add the attribute with table.item(key).set(…), or read the item into a struct that has it as a field.";
-    PutChangesType = "put-changes-type", Alarm,
-        "Change only the other attributes with table.item(key), or give the field a type that is stored as it was read.";
-    PutErasesAttribute = "put-erases-attribute", Alarm,
-        "Add the field to the struct, or change only some attributes with table.item(key).";
-    PathTakenAsName = "path-taken-as-name", Alarm,
+    PutChangesType = "put-changes-type", Stop,
+        "Give the field a type that is stored as it was read, such as a set with serde_dynamo::string_set, or change the \
+         attribute with add, or with set and an AttributeValue.";
+    PutErasesAttribute = "put-erases-attribute", Stop,
+        "Add the field to the struct. Or read the item into a plain struct, and pass that struct to table.put(…), which keeps \
+         the attributes that it lacks. To erase them on purpose, as for a tombstone, use table.replace(…).";
+    PathTakenAsName = "path-taken-as-name", Stop,
         "Read the item and set the whole attribute, or use the SDK's Update with one placeholder for each part of the path.";
+    MisspelledAttribute = "misspelled-attribute", Stop,
+        "Use the stored name, or change the field and put the struct.";
     ArgumentIgnored = "argument-ignored", Stop,
         "Remove the call that has no effect.";
-    ComparesMissingAttribute = "compares-missing-attribute", Warning,
+    ComparesMissingAttribute = "compares-missing-attribute", Stop,
         "Read the item into a struct, and compare in Rust instead. With #[serde(default)], a missing counter is 0. With an \
          Option, None is older than every value: if stored < Some(new) { … }. To refuse such an item on purpose, add if_some.";
-    MisplacedFloor = "misplaced-floor", Warning,
-        "Put leaving_at_least directly after the subtraction. If you want that number to become negative, move its subtraction to the \
-         end of the write.";
-    NumberComparedAsText = "number-compared-as-text", Alarm,
-        "Store the attribute as a number, and compare it with a number.";
+    MisplacedFloor = "misplaced-floor", Stop,
+        "Put leaving_at_least(0) directly after the subtraction. If that number may become negative, give it a lower floor.";
+    NumberComparedAsText = "number-compared-as-text", Stop,
+        "Read the item into a struct, and compare in Rust. A condition can order numbers, decimal types, times in UTC, and \
+         strings whose order is that of their text.";
+    UpsertSkipsField = "upsert-skips-field", Stop,
+        "Remove skip_serializing_if from the field, so that None is stored as NULL.";
     UpsertAttributesDiffer = "upsert-attributes-differ", Warning,
         "Let every event set the same attributes, or give each event type an item of its own.";
 

@@ -58,6 +58,10 @@ impl Mistake {
         Some(Report { reporter, mistake: self, message: format!("{what}. {}", self.remedy()) })
     }
 
+    pub(crate) fn is_allowed(self) -> bool {
+        Reporter::current().allows(self)
+    }
+
     pub(crate) fn is_allowed_by(self, reporter: &Reporter) -> bool {
         reporter.allows(self)
     }

@@ -45,7 +45,7 @@ impl Run {
         Some(run.unwrap_or_else(|| self.clone())).filter(Self::is_open)
     }
 
-    fn is_of_request(&self) -> bool {
+    pub(crate) fn is_of_request(&self) -> bool {
         lock(&self.0).is_of_request
     }
 

@@ -24,13 +24,13 @@ struct LoggedRead {
     source: Source,
 }
 
-/// How an item was read.
-#[derive(Clone, Copy)]
+/// How an item was read. A later variant outranks an earlier one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Source {
     /// With the `Reads` of a run, which guards the writes of that run only.
     Run,
-    Index,
     NoRun,
+    Index,
 }
 
 impl Source {
@@ -58,14 +58,14 @@ pub(crate) fn note(table: &str, keys: impl IntoIterator<Item = Item>, view: View
     });
 }
 
-/// Returns how an item was read last with a view that `counts`, if it was.
+/// Returns how an item was read with a view that `counts`, if it was.
 pub(crate) fn find(item: Address<'_>, counts: impl Fn(View) -> bool) -> Option<Source> {
     let is_same = |LoggedRead { table, key, view, .. }: &&LoggedRead| {
         item.may_be_in(table)
             && item.is_same(Address { table: item.table, attributes: key, is_key: true })
             && counts(*view)
     };
-    with(|entries| entries.iter().rev().find(is_same).map(|entry| entry.source)).flatten()
+    with(|entries| entries.iter().filter(is_same).map(|entry| entry.source).max()).flatten()
 }
 
 /// Returns the number of reads so far.

@@ -3,11 +3,15 @@
 //! A member whose condition is false on the copies is *refused*. It has no action in the transaction, but what it has tested
 //! is guarded. If the transaction commits, the condition was therefore really false at the member's place in the order.
 
+use std::cmp::Reverse;
+
+use aws_sdk_dynamodb::types::TransactWriteItem;
+
 use super::commit::{FIRST_WRITE, PendingCommit};
 use super::group::{Admission, Group, NetWrite};
 use crate::dynamodb::guard::{Copies, Guard, Seen};
 use crate::dynamodb::item_id::ItemId;
-use crate::dynamodb::table::{Fold, Typed};
+use crate::dynamodb::table::{Consequence, Fold, Typed};
 
 /// Why a member does not join a group.
 pub(super) enum Misfit {
@@ -98,14 +102,23 @@ impl Group {
             }
             // The conditions need a copy that the group lacks, or the write adds to something that is no number.
             let is_true = fold.test(write).ok_or(Misfit::EndsGroup)?;
+            if let Some(copy) = fold.after().filter(|_| !is_true) {
+                intent.examine(action, copy.as_deref());
+            }
             trials.push(Trial { position, item, write: Some(write), net, is_true });
         }
         Ok(trials)
     }
 
     /// Returns whether a commit with a false condition would get only that error from DynamoDB. An invalid write or a false guard
-    /// would outrank the condition, so the result of each of the handler's writes must be known.
+    /// would outrank the condition, and so can another condition. So the result of each of the handler's writes must be known.
     fn can_refuse(&self, commit: &PendingCommit, trials: &[Trial<'_>]) -> bool {
+        // Of two conditions that quarantine an event, the first gives the reason.
+        let rank = |position: usize| {
+            let consequence = commit.intents.get(position)?.consequence;
+            Some((consequence, (consequence == Consequence::Quarantined).then_some(Reverse(position))))
+        };
+        let refusal = trials.iter().filter(|trial| !trial.is_true).filter_map(|trial| rank(trial.position)).max();
         commit.intents.iter().enumerate().skip(FIRST_WRITE).take(commit.writes).all(|(position, intent)| {
             let trial = trials.iter().find(|trial| trial.position == position);
             let is_copy_certain = trial.is_some_and(|Trial { item, net, .. }| match net {
@@ -119,9 +132,18 @@ impl Group {
             });
             // In a net write, its conditions can have been true only after the writes of other members.
             let needs_copy = intent.guard.is_some() || intent.can_fold() && intent.has_conditions();
-            is_copy_certain || commit.is_validated && !needs_copy
+            // A condition that DynamoDB has found true can be false after the commit of an earlier member.
+            let can_outrank = rank(position) > refusal && commit.actions.get(position).is_some_and(has_condition);
+            is_copy_certain || commit.is_validated && !needs_copy && !can_outrank
         })
     }
+}
+
+fn has_condition(action: &TransactWriteItem) -> bool {
+    action.condition_check.is_some()
+        || action.put.as_ref().is_some_and(|put| put.condition_expression.is_some())
+        || action.update.as_ref().is_some_and(|update| update.condition_expression.is_some())
+        || action.delete.as_ref().is_some_and(|delete| delete.condition_expression.is_some())
 }
 
 /// Makes the net write depend on what a handler has seen of its item, if that is what the copy has.

@@ -61,6 +61,7 @@ impl Counters {
             id: item_id,
             item: Some(item),
             view: View::All,
+            parses: None,
             number: None,
             is_received: true,
             is_in_receipt: true,

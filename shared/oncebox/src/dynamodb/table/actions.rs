@@ -3,12 +3,13 @@ use std::sync::Arc;
 
 use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 
+use super::changes::changes;
 use super::comparison::Condition;
 use super::intent::{Intent, Typed};
 use super::ordering::{Ordering, Orderings, Written};
 use super::parent::check_raises;
-use super::traps::{check_attribute_name, check_floors, check_put, check_type};
-use super::write::{Edit, Operation, Parts, Write};
+use super::traps::{Put, check_attribute_name, check_floors, check_put, check_spelling, check_value};
+use super::write::{Edit, Operation, Origin, Parts, Write};
 use crate::dynamodb::Item;
 use crate::dynamodb::guard::{Seen, updated_names};
 use crate::dynamodb::item_id::Address;
@@ -84,8 +85,8 @@ impl Action {
                 intent.ask_for_item(&mut action);
                 Ok((action, intent))
             }
-            Self::Typed(Write { table, parts, orderings }) => parts
-                .and_then(|parts| build_typed(Arc::clone(&table), parts, orderings, seen))
+            Self::Typed(Write { table, parts, orderings, origin }) => parts
+                .and_then(|parts| build_typed(Arc::clone(&table), parts, orderings, origin, seen))
                 .map_err(|mistake| format!("a write to table {:?} is invalid: {mistake}", table.name)),
         }
     }
@@ -109,27 +110,28 @@ fn sdk_intent(action: &TransactWriteItem, seen: &Seen) -> Option<Intent> {
     let item = address.id().or_else(|| seen.of(address).next().map(|sighting| sighting.id.clone()));
     let read = seen.of(address).next().map(|sighting| sighting.item.as_deref());
     let condition = action.put.as_ref().and_then(|put| put.condition_expression()).map(tokens).unwrap_or_default();
-    if let Some(put) = &action.put {
-        let requires_only_existence = matches!(condition.as_slice(), [] | ["attribute_exists", "(", _, ")"]);
-        check_put(address, &put.item, !requires_only_existence, seen);
+    // An insert overwrites nothing.
+    let is_insert =
+        condition.first() == Some(&"attribute_not_exists") && !condition.iter().any(|token| is_keyword(token, &["or"]));
+    if let Some(put) = action.put.as_ref().filter(|_| !is_insert) {
+        let is_conditional = !matches!(condition.as_slice(), [] | ["attribute_exists", "(", _, ")"]);
+        check_put(Put { address, item: &put.item, is_conditional, is_replacement: false }, seen);
     }
     for name in action.update.iter().filter_map(|update| update.expression_attribute_names()).flat_map(HashMap::values)
     {
         check_attribute_name(address.table, name, read.flatten());
     }
     let orderings = Orderings::of_action(action);
-    read.into_iter().for_each(|item| orderings.check(address.table, item));
-    // An insert overwrites nothing.
-    let is_insert =
-        condition.first() == Some(&"attribute_not_exists") && !condition.iter().any(|token| is_keyword(token, &["or"]));
+    read.into_iter().for_each(|item| orderings.check(address.table, item, false));
     let lacks_guard = guard.is_none() && !is_insert && seen.may_include(address);
-    Some(Intent { item, guard, lacks_guard, orderings, ..Intent::default() })
+    Some(Intent { item, guard, lacks_guard, ..Intent::with_orderings(orderings) })
 }
 
 fn build_typed(
     table: Arc<Schema>,
     mut parts: Parts,
     orderings: Vec<Ordering>,
+    origin: Origin,
     seen: &Seen,
 ) -> Result<(Box<TransactWriteItem>, Intent), String> {
     let address = parts.address(&table);
@@ -140,18 +142,24 @@ fn build_typed(
     let (item, mut guard) = (address.id(), seen.guard(address, written));
     let lacks_guard = guard.is_none() && seen.may_include(address);
     let read = seen.of(address).next().and_then(|sighting| sighting.item.clone());
-    parts.check(&table, read.as_deref(), seen);
+    let changes = parts.check_put(&table, origin, seen);
+    parts.check(&table, &orderings, read.as_deref(), seen);
     let has_others = parts
         .conditions
         .iter()
         .any(|(name, condition)| !condition.holds(None) && orderings.iter().all(|ordering| ordering.name != *name));
     let orderings = Orderings::new(orderings, has_others, |name| parts.written(name), |name| parts.requires(name));
+    let is_checked = seen.is_checked(address);
+    let put = changes.map(|edits| {
+        let operation = std::mem::replace(&mut parts.operation, Operation::Update(edits));
+        Parts { key: Item::new(), operation, conditions: Vec::new() }.into_action(&table.name)
+    });
     if let Some(guard) = &mut guard {
-        orderings.check(&table.name, read.as_deref());
+        orderings.check(&table.name, read.as_deref(), false);
         // A floor says exactly what the handler needs, so other events can change the number meanwhile. But a checked table
         // promises that every read holds at the commit.
         let floors = parts.edits().iter().filter(|(_, edit)| matches!(edit, Edit::Add { floor: Some(_), .. }));
-        for (name, _) in floors.filter(|_| !seen.is_checked(address)) {
+        for (name, _) in floors.filter(|_| !is_checked) {
             guard.attributes.remove(name);
         }
         // A write without a change and without a condition asks for the guard alone.
@@ -162,7 +170,7 @@ fn build_typed(
     }
     let typed = Typed::new(table, parts, read.as_deref());
     let (mut action, typed) = typed.into_action()?;
-    let intent = Intent { item, guard, lacks_guard, typed, orderings, ..Intent::default() };
+    let intent = Intent { item, guard, lacks_guard, typed, put: put.transpose()?, ..Intent::with_orderings(orderings) };
     intent.ask_for_item(&mut action);
     Ok((action, intent))
 }
@@ -192,21 +200,43 @@ impl Parts {
         })
     }
 
-    /// Reports what the write does by mistake. `read` is its item, if the handler has found it.
-    fn check(&self, table: &Schema, read: Option<&Item>, seen: &Seen) {
-        if let Operation::Put(item) = &self.operation {
-            let is_conditional = self.conditions.iter().any(|(_, condition)| !matches!(condition, Condition::Present));
-            check_put(self.address(table), item, is_conditional, seen);
+    /// Reports what a put does by mistake, and returns its changes if only these are written.
+    fn check_put(&self, table: &Schema, origin: Origin, seen: &Seen) -> Option<Vec<(String, Edit)>> {
+        let (Operation::Put(item), address) = (&self.operation, self.address(table)) else { return None };
+        let conditions = || self.conditions.iter().map(|(_, condition)| condition);
+        // An insert overwrites nothing.
+        if conditions().any(|condition| matches!(condition, Condition::Missing)) {
+            return None;
         }
-        check_floors(&table.name, self.edits());
-        for (name, edit) in self.edits() {
-            check_attribute_name(&table.name, name, read);
-            if let (Edit::Set(value), Some(read)) = (edit, read) {
-                check_type(self.address(table), name, value, read, seen);
-            }
+        let changes = changes(address, item, origin, seen);
+        if let Some(edits) = &changes {
+            check_values(address, edits, seen);
+        } else {
+            let is_conditional = conditions().any(|condition| !matches!(condition, Condition::Present));
+            check_put(Put { address, item, is_conditional, is_replacement: origin == Origin::Replacement }, seen);
         }
-        for (name, _) in self.conditions.iter().filter(|(name, _)| !self.key.contains_key(name)) {
+        changes
+    }
+
+    /// Reports what the edits and conditions do by mistake. `read` is their item, if the handler has found it.
+    fn check(&self, table: &Schema, orderings: &[Ordering], read: Option<&Item>, seen: &Seen) {
+        let address = self.address(table);
+        check_floors(&table.name, self.edits(), orderings);
+        check_values(address, self.edits(), seen);
+        orderings.iter().for_each(|ordering| ordering.check_value(&table.name));
+
+        let tested = self.conditions.iter().map(|(name, _)| name).filter(|name| !self.key.contains_key(*name));
+        for name in self.edits().iter().map(|(name, _)| name).chain(tested) {
             check_attribute_name(&table.name, name, read);
+            check_spelling(address, name, self.edits(), seen);
+        }
+    }
+}
+
+fn check_values(address: Address<'_>, edits: &[(String, Edit)], seen: &Seen) {
+    for (name, edit) in edits {
+        if let Edit::Set(value) = edit {
+            check_value(address, name, value, seen);
         }
     }
 }

@@ -121,6 +121,35 @@ pub(super) fn is_ordered(order: Option<Ordering>, operator: &str) -> bool {
     }
 }
 
+/// Splits a text at its first time: all up to the seconds, the digits after them, and the rest, which begins with any offset.
+pub(super) fn split_at_time(text: &str) -> Option<(&str, &str, &str)> {
+    let (head, rest) =
+        text.split_at_checked(text.as_bytes().windows(SECONDS.len()).position(is_seconds)? + SECONDS.len())?;
+    let Some(rest) = rest.strip_prefix('.') else { return Some((head, "", rest)) };
+    let (fraction, rest) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
+    Some((head, fraction, rest))
+}
+
+/// Returns whether a text has a time with another offset than that of UTC.
+pub(super) fn has_offset(text: &str) -> bool {
+    let is_offset = |rest: &str| matches!(rest.as_bytes(), [b'+' | b'-', _, _, b':', ..]) && after_utc(rest).is_none();
+    split_at_time(text).is_some_and(|(.., rest)| is_offset(rest))
+}
+
+/// Gives the first time of a text, if that is in UTC, the one form in which times sort as text.
+pub(super) fn with_sortable_time(text: &str) -> Option<String> {
+    let (head, fraction, rest) = split_at_time(text)?;
+    Some(format!("{head}.{fraction:0<MAX_FRACTION$}Z{}", after_utc(rest)?))
+}
+
+fn after_utc(text: &str) -> Option<&str> {
+    UTC.iter().find_map(|end| text.strip_prefix(end))
+}
+
+fn is_seconds(text: &[u8]) -> bool {
+    text.iter().map(|byte| if byte.is_ascii_digit() { &b'0' } else { byte }).eq(SECONDS)
+}
+
 /// An RFC 3339 time in UTC.
 struct Time<'a> {
     seconds: &'a str,
@@ -130,12 +159,8 @@ struct Time<'a> {
 
 impl<'a> Time<'a> {
     fn parse(text: &'a str) -> Option<Self> {
-        let (seconds, rest) = UTC.iter().find_map(|end| text.strip_suffix(end))?.split_at_checked(SECONDS.len())?;
-        let fraction = if rest.is_empty() { rest } else { rest.strip_prefix('.')? };
-        let shape = seconds.bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte });
-        let is_time = shape.eq(SECONDS.iter().copied())
-            && fraction.len() <= MAX_FRACTION
-            && fraction.bytes().all(|byte| byte.is_ascii_digit());
+        let (seconds, fraction, end) = split_at_time(text)?;
+        let is_time = seconds.len() == SECONDS.len() && fraction.len() <= MAX_FRACTION && UTC.contains(&end);
         is_time.then(|| Self { seconds, fraction: fraction.trim_end_matches('0') })
     }
 

@@ -9,7 +9,7 @@
 //! In a similar way, DynamoDB cannot order a decimal that is stored as a string. The condition is then false and returns the
 //! item. If the comparison is true for its string, the write is sent again, on the condition that the string is unchanged.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 
@@ -23,7 +23,8 @@ use crate::dynamodb::item_id::{Address, ItemId};
 use crate::dynamodb::limits::{MAX_BYTES, action_bytes};
 use crate::dynamodb::schema::Schema;
 use crate::dynamodb::{CancelCode, CancelReason, Item, WriteError};
-use crate::telemetry::Mistake;
+use crate::sync::lock;
+use crate::telemetry::{Mistake, Stop};
 
 /// What is known about one action of the user.
 #[derive(Default)]
@@ -35,12 +36,36 @@ pub(crate) struct Intent {
     pub(super) lacks_guard: bool,
     pub(crate) typed: Option<Typed>,
     pub(super) orderings: Orderings,
-    /// Whether a false condition acknowledges the event. Otherwise a missing item is retried or refused, as its author may want.
-    pub(crate) drops_event: bool,
+    /// `None` if the action has no ordering.
+    pub(crate) finding: Option<Finding>,
+    pub(crate) consequence: Consequence,
+    /// The put for which an update is sent. Receipts describe the put, as those of earlier releases do.
+    pub(crate) put: Option<Box<TransactWriteItem>>,
     /// Whether the action sets or cancels a timer, which replaces every earlier change.
     pub(super) is_timer: bool,
     /// Whether a checked table has added the action.
     pub(crate) is_added_check: bool,
+}
+
+/// What a false condition of an action does to its event. A later variant outranks an earlier one.
+#[derive(Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Consequence {
+    Dropped,
+    #[default]
+    Repeated,
+    Quarantined,
+}
+
+/// The mistake that an item has shown when the action's condition was last false for it. The planner finds it outside of the
+/// event's scope, so it waits here.
+#[derive(Default, Clone)]
+pub(crate) struct Finding(Arc<Mutex<Option<Stop>>>);
+
+impl Finding {
+    /// Reports it in the current scope, because that false condition is final.
+    pub(crate) fn report(&self) {
+        lock(&self.0).take().into_iter().for_each(Stop::put_back);
+    }
 }
 
 /// The write of a [`Table`](super::Table).
@@ -83,6 +108,19 @@ impl Intent {
 
     pub(crate) fn timer(item: ItemId) -> Self {
         Self { item: Some(item), is_timer: true, ..Self::default() }
+    }
+
+    pub(super) fn with_orderings(orderings: Orderings) -> Self {
+        Self { finding: (!orderings.is_empty()).then(Finding::default), orderings, ..Self::default() }
+    }
+
+    /// Looks for a mistake in the item for which the condition of `action` is false.
+    pub(crate) fn examine(&self, action: &TransactWriteItem, item: Option<&Item>) {
+        let (Some(finding), Some(address)) = (&self.finding, Address::of(action)) else { return };
+        // Otherwise a missing item is retried or refused, as its author may want.
+        let drops_event = self.consequence == Consequence::Dropped;
+        let check = || (drops_event || item.is_some()).then(|| self.orderings.check(address.table, item, drops_event));
+        *lock(&finding.0) = Stop::catch(check).1;
     }
 
     pub(crate) fn can_fold(&self) -> bool {
@@ -147,9 +185,7 @@ impl Intent {
                     }
                     "what was read has more than about 140 attributes, or takes the transaction over 4 MB"
                 }
-                None if intent.lacks_guard => {
-                    "only one of read and write names the table by its ARN, or the SDK's put follows a query"
-                }
+                None if intent.lacks_guard => "only one of read and write names the table by its ARN",
                 None => continue,
             };
             let table = Address::of(action).map_or("", |address| address.table);
@@ -168,7 +204,13 @@ impl Intent {
         let is_definite = error.is_definite();
         let WriteError::Cancelled(reasons) = error else { return Review::Final };
         let failures = intents.iter_mut().zip(actions).zip(reasons).filter(|_| is_definite);
-        failures.map(|((intent, action), reason)| intent.review(reason, action)).max().unwrap_or(Review::Final)
+        let review = failures.map(|((intent, action), reason)| intent.review(reason, action)).max();
+        let review = review.unwrap_or(Review::Final);
+        let false_ones = intents.iter().enumerate().filter(|(position, _)| error.condition_failed(*position));
+        if review == Review::Final {
+            false_ones.filter_map(|(_, intent)| intent.finding.as_ref()).for_each(Finding::report);
+        }
+        review
     }
 
     /// Decides what the failure of `action` means, and changes the action or the reason accordingly.
@@ -177,11 +219,8 @@ impl Intent {
             return Review::Outdated;
         }
         let is_false = reason.code == CancelCode::ConditionalCheckFailed;
-        if is_false
-            && (self.drops_event || reason.item.is_some())
-            && let Some(address) = Address::of(action)
-        {
-            self.orderings.check(address.table, reason.item.as_ref());
+        if is_false {
+            self.examine(action, reason.item.as_ref());
         }
         let Some(typed) = &mut self.typed else { return Review::Final };
         if reason.code == CancelCode::ValidationError && typed.probe == Probe::NotSent && typed.adds() {
@@ -214,7 +253,7 @@ impl Intent {
 
     /// Lets a false condition return the item, if that can show a mistake.
     pub(super) fn ask_for_item(&self, action: &mut TransactWriteItem) {
-        if self.orderings.needs_item() {
+        if self.finding.is_some() {
             // Even an empty guard does that.
             Guard::new("").add_to(action);
         }

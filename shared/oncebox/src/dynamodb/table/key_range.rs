@@ -7,6 +7,7 @@ use aws_sdk_dynamodb::primitives::Blob;
 use aws_sdk_dynamodb::types::AttributeValue;
 use bigdecimal::BigDecimal;
 
+use super::comparison::{has_offset, split_at_time, with_sortable_time};
 use super::key::MAX_SORT_KEY;
 
 /// The lower and the upper bound.
@@ -30,6 +31,31 @@ impl KeyRange {
             _ => return None,
         };
         Some(Self(Included(prefix.clone()), end.map_or(Unbounded, Excluded)))
+    }
+
+    /// Returns whether a bound has a time that is not in UTC.
+    pub(super) fn has_offset(&self) -> bool {
+        [&self.0, &self.1].into_iter().filter_map(text).any(has_offset)
+    }
+
+    /// Returns the range with the whole second of each bound that has a time in UTC, if one has. As text, `…00.25Z` is before
+    /// `…00Z`, so only [`has_time`](Self::has_time) can decide within that second.
+    pub(super) fn with_whole_seconds(&self) -> Option<Self> {
+        let second = |bound| Some(split_at_time(text(bound).filter(|text| with_sortable_time(text).is_some())?)?.0);
+        let from = second(&self.0).map(|second| Included(AttributeValue::S(second.to_owned())));
+        // This character follows `Z`.
+        let to = second(&self.1).map(|second| Excluded(AttributeValue::S(format!("{second}["))));
+        (from.is_some() || to.is_some())
+            .then(|| Self(from.unwrap_or_else(|| self.0.clone()), to.unwrap_or_else(|| self.1.clone())))
+    }
+
+    /// Returns whether a key is in the range if times are compared as times.
+    pub(super) fn has_time(&self, key: Option<&AttributeValue>) -> bool {
+        let sortable = |key: &AttributeValue| {
+            key.as_s().ok().and_then(|text| with_sortable_time(text)).map_or_else(|| key.clone(), AttributeValue::S)
+        };
+        let range = Self(self.0.as_ref().map(sortable), self.1.as_ref().map(sortable));
+        range.side_of(key.map(sortable).as_ref()) == Some(Ordering::Equal)
     }
 
     /// Returns the keys that are in both ranges, or `None` if their types differ.
@@ -57,6 +83,11 @@ impl KeyRange {
         }
         Some(Ordering::Equal)
     }
+}
+
+fn text(bound: &Bound<AttributeValue>) -> Option<&str> {
+    let (Included(AttributeValue::S(text)) | Excluded(AttributeValue::S(text))) = bound else { return None };
+    Some(text)
 }
 
 /// Returns the one of two bounds that is further `inwards`.

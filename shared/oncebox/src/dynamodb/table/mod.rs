@@ -5,18 +5,22 @@
 //! return no `Result`.
 
 mod actions;
+mod changes;
 mod checks;
 mod comparison;
 mod exact;
 mod expression;
+mod filtered;
 mod fold;
 mod intent;
 mod key;
 mod key_range;
 mod list;
 mod ordering;
+mod outline;
 mod page_size;
 mod parent;
+mod skipped;
 #[expect(clippy::module_inception, reason = "the table itself")]
 mod table;
 mod traps;
@@ -25,12 +29,15 @@ mod write;
 
 pub(crate) use actions::{Action, Actions};
 pub(crate) use fold::Fold;
-pub(crate) use intent::{Intent, Review, Typed};
+pub(crate) use intent::{Consequence, Intent, Review, Typed};
 pub(crate) use key::INVALID_KEY;
 pub(crate) use list::{INVALID_TOKEN, ListCheck, TOKEN_REFUSAL};
 pub use list::{List, ListPage};
 pub(crate) use ordering::{Orderings, Written};
+pub(crate) use outline::Outline;
 pub use table::Table;
-pub use traps::check_attribute_name;
+pub(crate) use traps::check_attribute_name;
+pub use traps::refuse_path;
+pub(crate) use value::parses;
 pub use value::{IntoAttribute, from_item};
 pub use write::Write;

@@ -2,9 +2,12 @@
 //!
 //! The item is the one that the handler has read, or the one that DynamoDB returns with a false condition.
 
+use std::fmt::Arguments;
+
 use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 
-use super::comparison::{compare, is_ordered, order_of_numbers};
+use super::comparison::{compare, has_offset, is_ordered, order_of_numbers};
+use super::outline::Outline;
 use super::value::numeric;
 use crate::dynamodb::Item;
 use crate::dynamodb::item_id::is_equal;
@@ -22,9 +25,30 @@ pub(super) struct Ordering {
     pub(super) value: AttributeValue,
     /// Whether the value is of a decimal type, which is compared as a number in any case.
     pub(super) is_decimal: bool,
+    pub(super) outline: Outline,
 }
 
 impl Ordering {
+    /// Reports a value whose order as text is not the one that it has in Rust.
+    pub(super) fn check_value(&self, table: &str) {
+        let is_string =
+            |word: &str| matches!(word, "str" | "Value") || word.ends_with("String") || word.ends_with("Str");
+        let what = match self.outline {
+            Outline::Variant => "the variants of an enum by the alphabet",
+            Outline::Text(name)
+                if !self.is_decimal
+                    && numeric(&self.value).is_some()
+                    && !name.split(|char: char| !char.is_alphanumeric()).any(is_string) =>
+            {
+                "a number as text, because its type is stored as a string and is no decimal type"
+            }
+            _ if self.value.as_s().is_ok_and(|text| has_offset(text)) => "a time as text, because it is not in UTC",
+            _ => return,
+        };
+        let name = redacted_name(&self.name);
+        Mistake::NumberComparedAsText.report(format_args!("a condition on {name} of {table} orders {what}"));
+    }
+
     fn holds_for_zero(&self) -> bool {
         is_ordered(order_of_numbers(Some(&AttributeValue::N("0".to_owned())), &self.value), self.operator)
     }
@@ -91,7 +115,13 @@ impl Orderings {
             let (name, operator, value) =
                 if left.starts_with(':') { (right, mirrored, left) } else { (left, operator, right) };
             let name = attribute(name)?;
-            Some(Ordering { name: name.to_owned(), operator, value: value_of(value)?.clone(), is_decimal: false })
+            Some(Ordering {
+                name: name.to_owned(),
+                operator,
+                value: value_of(value)?.clone(),
+                is_decimal: false,
+                outline: Outline::Other,
+            })
         };
         let terms = tokens.split(|token| is_keyword(token, &["and"]));
         let list: Vec<_> = terms.clone().filter_map(ordering).collect();
@@ -135,29 +165,32 @@ impl Orderings {
         Self::parse(condition.unwrap_or_default(), name_of, value_of, written)
     }
 
-    /// Returns whether a false condition must return the item, because that can show a mistake.
-    pub(super) fn needs_item(&self) -> bool {
-        let is_digits = |value: &AttributeValue| value.is_s() && numeric(value).is_some();
-        self.list.iter().any(|(ordering, purpose)| purpose.is_some() || is_digits(&ordering.value))
+    pub(super) fn is_empty(&self) -> bool {
+        self.list.is_empty()
     }
 
-    /// Reports the orderings that go wrong for `item`, which is `None` if it does not exist.
-    pub(crate) fn check(&self, table: &str, item: Option<&Item>) {
+    /// Reports the orderings that go wrong for `item`, which is `None` if it does not exist. A condition that is never true does
+    /// harm only if it `drops_event`.
+    pub(crate) fn check(&self, table: &str, item: Option<&Item>, drops_event: bool) {
+        let report_missing = |what: Arguments<'_>| match Mistake::ComparesMissingAttribute {
+            mistake if drops_event => mistake.report(what),
+            mistake => mistake.warn(what),
+        };
         let can_create = !self.has_others;
         // A comparison such as `expires_at > :now` beside a counter requires an existing item on purpose.
         let can_create_counter = can_create && self.list.iter().all(|(_, purpose)| purpose.is_some());
-        for (Ordering { name, operator, value, is_decimal }, purpose) in &self.list {
+        for (Ordering { name, operator, value, is_decimal, .. }, purpose) in &self.list {
             match (item.and_then(|item| item.get(name)).filter(|stored| !stored.is_null()), purpose) {
                 (None, Some(Purpose::Counts)) if item.is_some() || can_create_counter => {
                     let name = redacted_name(name);
-                    Mistake::ComparesMissingAttribute.report(format_args!(
+                    report_missing(format_args!(
                         "a write to {table} adds to {name} only if the stored value is {operator} a limit, but the item \
                          lacks {name}, and a condition does not count that as 0, so no such write ever succeeds"
                     ));
                 }
                 (None, Some(Purpose::KeepsNewest)) if item.is_some() || can_create => {
                     let name = redacted_name(name);
-                    Mistake::ComparesMissingAttribute.report(format_args!(
+                    report_missing(format_args!(
                         "a write to {table} sets {name} only if the stored value is {operator} the new one, but the \
                          item has none, so no such write ever succeeds"
                     ));

@@ -4,8 +4,9 @@ use aws_sdk_dynamodb::types::AttributeValue;
 use serde::de::DeserializeOwned;
 
 use super::key::INVALID_KEY;
+use super::outline::Outline;
 use super::value::{self, IntoAttribute};
-use super::write::{Operation, Write};
+use super::write::{Operation, Origin, Write};
 use crate::dynamodb::guard::{Sighting, View};
 use crate::dynamodb::schema::Schema;
 use crate::dynamodb::{Item, StoreError};
@@ -117,12 +118,43 @@ impl Table {
         Write::new(&self.0, self.0.key(key).map(|key| (key, Operation::Update(Vec::new()))))
     }
 
-    /// Writes a struct as an item, and replaces an item with the same key. The function needs `dynamodb:PutItem`.
+    /// Writes a struct as an item.
     ///
-    /// **A put erases the attributes that the struct lacks.** After a rollback, these include what newer code has
-    /// added. If the struct is nested or has `#[serde(flatten)]`, no mistake is reported. To change an existing item,
-    /// use [`item`](Self::item) with [`set`](Write::set).
+    /// If the code has read the item into the same struct, **only the fields that have changed are written**. Attributes that the
+    /// struct lacks stay, and unchanged fields keep their stored types. A field that the struct omits, as with
+    /// `skip_serializing_if`, is removed. The function then needs `dynamodb:UpdateItem`.
+    ///
+    /// Any other put creates or replaces the whole item, and needs `dynamodb:PutItem`. If it would erase attributes that the
+    /// code has skipped when it read the item, it is stopped. To erase them on purpose, use [`replace`](Self::replace).
+    ///
+    /// # Examples
+    /// ```
+    /// use oncebox::prelude::*;
+    ///
+    /// #[derive(serde::Serialize, serde::Deserialize)]
+    /// struct Account {
+    ///     id: String,
+    ///     visits: u32,
+    /// }
+    ///
+    /// async fn visit(reads: Reads, accounts: Table, id: String) -> Result<Effects, HandlerError> {
+    ///     let mut account = reads.get_item(&accounts, &id).await?.unwrap_or(Account { id, visits: 0 });
+    ///     account.visits += 1;
+    ///     // The item keeps the address that another program has stored in it.
+    ///     Ok(Effects::new().apply(accounts.put(&account)))
+    /// }
+    /// ```
     pub fn put<M>(&self, value: impl IntoAttribute<M>) -> Write {
+        let origin =
+            if let Outline::Struct { name, .. } = value.outline() { Origin::Struct(name) } else { Origin::Other };
+        Write { origin, ..self.replace(value) }
+    }
+
+    /// Writes a struct as the whole item, such as a tombstone, and **erases every other attribute**. The function needs
+    /// `dynamodb:PutItem`.
+    ///
+    /// If the code has read the item, the write is guarded by the fields of that read.
+    pub fn replace<M>(&self, value: impl IntoAttribute<M>) -> Write {
         let put = value.into_attribute().map_err(|problem| format!("the item {problem}")).and_then(|value| {
             let AttributeValue::M(mut item) = value else {
                 return Err("the item is not a struct or a map".to_owned());
@@ -134,18 +166,23 @@ impl Table {
             );
             Ok((key, Operation::Put(item)))
         });
-        Write::new(&self.0, put)
+        Write { origin: Origin::Replacement, ..Write::new(&self.0, put) }
     }
 
     /// Writes a struct as a new item, on the condition that no item has its key. The function needs `dynamodb:PutItem`.
     pub fn insert<M>(&self, value: impl IntoAttribute<M>) -> Write {
-        self.put(value).if_absent()
+        self.replace(value).if_absent()
     }
 
     /// Returns what is known about a read before its item has arrived.
     pub(crate) fn sighting<M>(&self, key: impl IntoAttribute<M>, view: View) -> Result<Sighting, StoreError> {
         let key = self.0.key(key).map_err(|problem| StoreError::new("GetItem", self.name(), INVALID_KEY, problem))?;
         Ok(Sighting::new(&self.0, key, None, view))
+    }
+
+    /// Like [`sighting`](Self::sighting), for a read into `T`.
+    pub(crate) fn sighting_as<T: DeserializeOwned>(&self, key: impl serde::Serialize) -> Result<Sighting, StoreError> {
+        Ok(Sighting { parses: Some(value::parses::<T>), ..self.sighting(key, View::of::<T>())? })
     }
 
     /// Converts the result of a read.

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::exact::{self, Long, is_long};
+use super::outline::Outline;
 use crate::dynamodb::numbers::storable;
 use crate::dynamodb::structs::to_attribute;
 use crate::dynamodb::{Item, mismatch};
@@ -26,9 +27,19 @@ pub trait IntoAttribute<M> {
     /// Returns what is wrong with the value, as the rest of a sentence and without the value.
     #[doc(hidden)]
     fn into_attribute(self) -> Result<AttributeValue, String>;
+
+    /// Returns what the converted value no longer shows.
+    #[doc(hidden)]
+    fn outline(&self) -> Outline {
+        Outline::Other
+    }
 }
 
 impl<T: Serialize> IntoAttribute<()> for T {
+    fn outline(&self) -> Outline {
+        Outline::of(self)
+    }
+
     fn into_attribute(self) -> Result<AttributeValue, String> {
         // `serde_dynamo` cannot write `i128` and `u128`, and its error can quote the value.
         let large_integer = || serde_json::to_string(&self).ok().filter(|text| text.parse::<BigDecimal>().is_ok());
@@ -140,6 +151,11 @@ pub fn from_item<T: DeserializeOwned>(item: Item) -> Result<T, String> {
     value.ok_or_else(|| format!("the item {}", mismatch::<T>(item)))
 }
 
+/// Returns whether an item fits `T` with its bytes as they are.
+pub(crate) fn parses<T: DeserializeOwned>(item: &Item) -> bool {
+    [Long::Number, Long::Digits].into_iter().any(|long| exact::from_item::<T>(item.clone(), long).is_ok())
+}
+
 /// Returns whether an item has such a value at any depth.
 fn contains(item: &Item, is_wanted: fn(&AttributeValue) -> bool) -> bool {
     fn has(value: &AttributeValue, is_wanted: fn(&AttributeValue) -> bool) -> bool {
@@ -152,7 +168,7 @@ fn contains(item: &Item, is_wanted: fn(&AttributeValue) -> bool) -> bool {
     item.values().any(|value| has(value, is_wanted))
 }
 
-fn bytes_to_lists(value: &mut AttributeValue) {
+pub(super) fn bytes_to_lists(value: &mut AttributeValue) {
     match value {
         AttributeValue::L(values) => values.iter_mut().for_each(bytes_to_lists),
         AttributeValue::M(values) => values.values_mut().for_each(bytes_to_lists),

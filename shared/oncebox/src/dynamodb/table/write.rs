@@ -5,6 +5,7 @@ use bigdecimal::BigDecimal;
 
 use super::comparison::{self, Condition};
 use super::ordering::Ordering;
+use super::outline::Outline;
 use super::value::{IntoAttribute, amount};
 use crate::dynamodb::Item;
 use crate::dynamodb::schema::Schema;
@@ -18,9 +19,9 @@ use crate::dynamodb::schema::Schema;
 /// Times in UTC, such as a `Timestamp`, are compared as times, however many digits their fractions of a second have. A
 /// decimal type is ordered as a number, also if the item has it as a string.
 ///
-/// A time with another offset is compared as text. So is a stored string in [`if_ne`](Self::if_ne), where `"9.5"`
-/// differs from `"9.50"`. To compare a stored string as a number, oncebox must learn its value first. If the handler
-/// has not read the item, that can take a second transaction.
+/// DynamoDB would order an enum, or a time with another offset, as text, so that stops the commit. [`if_ne`](Self::if_ne)
+/// compares a stored string as text, where `"9.5"` differs from `"9.50"`. To compare a stored string as a number, oncebox must
+/// learn its value first. If the handler has not read the item, that can take a second transaction.
 ///
 /// DynamoDB's limits on an expression allow about 150 conditions on one write, or 20 that compare times.
 ///
@@ -34,6 +35,17 @@ pub struct Write {
     pub(super) parts: Result<Parts, String>,
     /// The conditions that order an attribute, as their author has written them.
     pub(super) orderings: Vec<Ordering>,
+    pub(super) origin: Origin,
+}
+
+/// Where the item of a put comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// A struct with this name.
+    Struct(&'static str),
+    /// Its author has asked to replace the whole item.
+    Replacement,
+    Other,
 }
 
 #[derive(Clone)]
@@ -66,15 +78,15 @@ pub(super) enum Edit {
 impl Write {
     pub(super) fn new(table: &Arc<Schema>, start: Result<(Item, Operation), String>) -> Self {
         let parts = start.map(|(key, operation)| Parts { key, operation, conditions: Vec::new() });
-        Self { table: Arc::clone(table), parts, orderings: Vec::new() }
+        Self { table: Arc::clone(table), parts, orderings: Vec::new(), origin: Origin::Other }
     }
 
     /// Sets an attribute. `None` is stored as `NULL`.
     ///
-    /// A struct or a map replaces the whole attribute, including nested fields that it lacks.
+    /// A struct or a map replaces the whole attribute. If that would erase a nested field which the code has skipped when it read
+    /// the attribute, the commit is stopped.
     ///
-    /// `name` is not a path: `address.city` creates an attribute with that whole name. For a nested attribute, use the
-    /// SDK's `Update`.
+    /// `name` is the stored name, and not a path such as `address.city`. For a nested attribute, use the SDK's `Update`.
     pub fn set<M>(self, name: &str, value: impl IntoAttribute<M>) -> Self {
         self.edit(name, value.into_attribute().map(Edit::Set))
     }
@@ -173,12 +185,20 @@ impl Write {
     }
 
     fn compare<M>(mut self, name: &str, operator: &'static str, value: impl IntoAttribute<M>) -> Self {
-        let is_decimal = std::any::type_name_of_val(&value).contains("Decimal");
+        let outline = value.outline();
+        let is_decimal = std::any::type_name_of_val(&value).contains("Decimal")
+            || matches!(outline, Outline::Text(inner) if inner.contains("Decimal"));
         let value = value.into_attribute();
         if let Ok(value) = &value
             && !matches!(operator, "=" | "<>")
         {
-            self.orderings.push(Ordering { name: name.to_owned(), operator, value: value.clone(), is_decimal });
+            self.orderings.push(Ordering {
+                name: name.to_owned(),
+                operator,
+                value: value.clone(),
+                is_decimal,
+                outline,
+            });
         }
         self.require(name, value.and_then(|value| comparison::conditions(operator, value, is_decimal)))
     }

@@ -22,6 +22,7 @@ use super::stored;
 use super::target::RequestTarget;
 use crate::dynamodb::Database;
 use crate::dynamodb::guard::{Run, read_log};
+use crate::effect::in_route;
 use crate::inbox::{IdempotentRequest, RepeatedRequest};
 use crate::outbox::{CommitError, Outbox};
 use crate::sync::lock;
@@ -188,7 +189,7 @@ impl Exchange {
 async fn handle(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let uses_key = api.can_commit() && !request.method().is_safe() && request.headers().contains_key(KEY_HEADER);
     let response = USES_KEY.scope(uses_key, respond(Arc::clone(&api), request, next));
-    api.database.reporting(read_log::begin(response)).await
+    api.database.reporting(read_log::begin(in_route(response))).await
 }
 
 async fn respond(api: Arc<Api>, request: Request, next: Next) -> Response {
