@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use oncebox::inbox::IdempotentRequest;
-use oncebox::outbox::CommitError;
 use oncebox::prelude::*;
 use oncebox_testing::{Given, MemoryStore, SqsMessage, database};
 use serde::{Deserialize, Serialize};
@@ -217,34 +215,6 @@ async fn a_mapper_that_locks_by_a_version_notices_only_writes_that_raise_it() {
         let save = items().put(Account { version: 2, ..loaded }).if_eq("version", 1);
         let is_refused = outbox.commit(Transaction::new().apply(save)).await.is_err();
         assert_eq!((is_refused, stored(&memory).unwrap()["n"] == 1), (is_kept, is_kept), "{how}");
-    }
-}
-
-#[tokio::test]
-async fn a_repeated_purchase_of_the_last_ticket_is_recognised_only_if_a_condition_refuses() {
-    for uses_condition in [false, true] {
-        let memory = MemoryStore::new().table("items", ["id"]);
-        memory.put_value("items", json!({"id": "a", "n": 1}));
-        let outbox = Outbox::new(database(memory.clone()), "outbox", "/test").inbox("inbox");
-        let buy = async |key: &str| {
-            let request = IdempotentRequest::new("tickets", "ann", &key.parse().unwrap(), "");
-            let decide = async |reads: Reads| {
-                if !uses_condition && count(&reads).await? == 0 {
-                    return Err::<_, Error>("sold out".into());
-                }
-                let take = items().item("a").subtract("n", 1).leaving_at_least(0);
-                Ok((Transaction::new().apply(take).idempotent(request), ()))
-            };
-            match outbox.run(decide).await.as_ref().map_err(|error| error.downcast_ref()) {
-                Ok(()) => "bought",
-                Err(Some(CommitError::AlreadyCommitted { .. })) => "already bought",
-                Err(Some(CommitError::ConditionFailed { .. }) | None) => "sold out",
-                Err(Some(other)) => panic!("{other}"),
-            }
-        };
-        let repeat = if uses_condition { "already bought" } else { "sold out" };
-        assert_eq!([buy("k-1").await, buy("k-1").await, buy("k-2").await], ["bought", repeat, "sold out"]);
-        assert_eq!(stored(&memory).unwrap()["n"], 0);
     }
 }
 

@@ -163,31 +163,12 @@ mod tests {
 mod remedies {
     use axum::Router;
     use axum::extract::{Path, State};
-    use axum::http::header::LOCATION;
     use axum::response::Response;
-    use axum::routing::{get, post};
+    use axum::routing::get;
     use oncebox::prelude::*;
     use oncebox_testing::{Given, HttpRequest, Run};
     use serde::Deserialize;
-    use serde_json::{Value, json};
-
-    async fn sign_up(commit: Commit, State(users): State<Table>, JsonBody(form): JsonBody<Value>) -> Response {
-        let commit = commit.identified_by(format!("sign up {}", form["email"]));
-        let create = async |_| {
-            let id = commit.new_id();
-            Ok((
-                Transaction::new().apply(users.insert(json!({"id": id}))),
-                [(LOCATION, format!("/users/{id}"))],
-            ))
-        };
-        let mut response = commit.run(create).await;
-        if response.status().is_success() {
-            let id = response.headers()[LOCATION].to_str().unwrap().trim_start_matches("/users/");
-            let token = format!("signed.{id}").parse().unwrap();
-            response.headers_mut().insert("x-token", token);
-        }
-        response
-    }
+    use serde_json::json;
 
     #[derive(Default, Deserialize)]
     #[serde(default)]
@@ -206,7 +187,6 @@ mod remedies {
 
     fn api(env: &Env) -> impl Function {
         let routes = Router::new()
-            .route("/users", post(sign_up))
             .route("/confirm/{id}", get("<form method=post><button>Confirm</button></form>").post(confirm))
             .route("/at-once/{id}", get(confirm));
         env.router("users", routes.with_state(env.table("USERS_TABLE", ["id"])))
@@ -223,25 +203,9 @@ mod remedies {
     }
 
     #[test]
-    fn a_repeated_sign_up_gets_a_token_of_the_user_who_exists() {
-        check(|run| {
-            let request = || HttpRequest::post("/users", json!({"email": "ann@example.test"})).key("k-1");
-            let responses = [run.request(api, request()), run.request(api, request())];
-            let [user] = &run.items("users")[..] else { panic!("one user") };
-            for response in responses {
-                assert_eq!(
-                    response.header("x-token").unwrap(),
-                    format!("signed.{}", user["id"].as_str().unwrap())
-                );
-            }
-        });
-    }
-
-    #[test]
     fn a_scanner_commits_through_a_get_route_but_not_through_a_form() {
         check(|run| {
-            for (method, path) in [("GET", "/confirm/ann"), ("HEAD", "/confirm/ann"), ("HEAD", "/at-once/bob")]
-            {
+            for (method, path) in [("GET", "/confirm/ann"), ("HEAD", "/confirm/ann"), ("GET", "/at-once/bob")] {
                 assert_eq!(run.request(api, HttpRequest::new(method, path)).status(), 200);
             }
             assert_eq!(run.items("users"), [json!({"id": "bob", "is_confirmed": true, "bonus": 5})]);

@@ -61,7 +61,7 @@ fn the_application_s_own_login_names_the_caller() {
     let login = async |mut request: Request| {
         let user = request.headers().get("user").ok_or(StatusCode::UNAUTHORIZED)?.to_str().unwrap().to_owned();
         Caller::set(request.extensions_mut(), user);
-        if request.headers().contains_key("late") { Err(StatusCode::FORBIDDEN) } else { Ok(request) }
+        if request.headers().contains_key("late") { Err(StatusCode::GONE) } else { Ok(request) }
     };
     let as_user = |user| order("k").header("user", user);
     let api = with_routes(routes().layer(map_request(login))).when_requested(as_user("ann")).then_status(202);

@@ -80,6 +80,22 @@ fn the_name_of_the_default_stage_stays_in_the_path_that_the_gateway_has_matched(
 }
 
 #[test]
+fn format_1_keeps_a_segment_of_the_client_that_equals_the_stage() {
+    let own_domain = "a.execute-api.eu-central-1.amazonaws.com";
+    for (domain, called) in [("api.shop.test", "/prod/admin"), (own_domain, "/prod/prod/admin")] {
+        for resource in ["/{proxy+}", "$default"] {
+            let mut event = json!(HttpRequest::get("/prod/admin").rest_api());
+            (event["version"], event["resource"]) = (json!("1.0"), json!(resource));
+            event["pathParameters"] = json!({ "proxy": "prod/admin" });
+            (event["requestContext"]["domainName"], event["requestContext"]["path"]) = (json!(domain), json!(called));
+            with_routes(Router::new().route("/admin", get("secret")))
+                .when_invoked(&event)
+                .then_returned(|response| assert_eq!(response.as_ref().unwrap()["statusCode"], 404, "{event}"));
+        }
+    }
+}
+
+#[test]
 fn events_that_emulators_and_people_write_are_understood() {
     let mut loose = json!(HttpRequest::get("/users/x?q=a b"));
     (loose["rawPath"], loose["pathParameters"]) = (json!("/users/a%40b"), json!({ "name": "a@b" }));
@@ -123,6 +139,7 @@ fn a_base_path_is_removed_from_the_root_from_a_path_with_a_last_slash_and_for_an
         body
     };
     let (rest, http) = (json!({}), json!({ "version": "1.0" }));
+    let own_domain = json!({ "version": "1.0", "domain": "a.execute-api.eu-central-1.amazonaws.com" });
     for (path, resource, proxy, changes, expected) in [
         ("/v1", "/", "", &rest, "/"),
         ("/shop/v1/", "/", "", &rest, "/"),
@@ -131,8 +148,8 @@ fn a_base_path_is_removed_from_the_root_from_a_path_with_a_last_slash_and_for_an
         ("/v1/users/a%40b", "/users/{proxy}", "a%40b", &rest, "/users/a%40b"),
         ("/users/users", "/{proxy+}", "users/users", &rest, "/users/users"),
         ("/v1/users/100%", "/{proxy+}", "users/100%", &http, "/users/100%25"),
-        ("/prod/users", "$default", "", &http, "/users"),
-        ("/prod/users", "/prod/users", "", &http, "/users"),
+        ("/prod/users", "$default", "", &own_domain, "/users"),
+        ("/prod/users", "/{proxy+}", "users", &own_domain, "/users"),
     ] {
         assert_eq!(path_of(path, resource, proxy, changes.clone()), expected, "{path} of {resource}");
     }

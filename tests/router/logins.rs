@@ -96,7 +96,7 @@ const OWN: [Identity; 2] =
 
 fn api(routes: &Router<Table>) -> Api<()> {
     let routes = routes.clone().with_state(Table::new("orders", ["id"]));
-    given().setting("ALLOW_MISTAKES", "refusal-stored").producer_function(|env| env.router("shop", routes))
+    given().producer_function(|env| env.router("shop", routes))
 }
 
 /// Commits a request, and returns whether its repeat gets the first response although the route refuses it with `status`.
@@ -120,9 +120,9 @@ fn status_401_stays_for_every_login_and_every_identity() {
 }
 
 #[test]
-fn status_403_stays_if_people_can_share_the_identity() {
+fn status_403_from_outside_of_the_closure_stays_for_every_identity() {
     for (login, routes) in logins_before_the_closure() {
-        for identity in SHARED {
+        for identity in SHARED.into_iter().chain(OWN) {
             assert!(!is_replayed(&routes, identity, 403), "{login}: {}", identity(order("k")));
         }
     }
@@ -137,8 +137,7 @@ fn a_route_that_redirects_because_the_first_request_has_emptied_the_cart_gets_th
 #[test]
 fn a_refusal_for_a_business_reason_gets_the_first_response() {
     for (place, routes) in logins_before_the_closure() {
-        assert!(OWN.into_iter().all(|identity| is_replayed(&routes, identity, 403)), "{place}");
-        assert!(SHARED.into_iter().all(|identity| is_replayed(&routes, identity, 410)), "{place}");
+        assert!(SHARED.into_iter().chain(OWN).all(|identity| is_replayed(&routes, identity, 410)), "{place}");
     }
     for (place, routes) in logins_in_the_closure() {
         assert!(SHARED.into_iter().chain(OWN).all(|identity| is_replayed(&routes, identity, 403)), "{place}");

@@ -1,60 +1,17 @@
-//! A route that stores what it must not is reported, and the kit explains a failed request.
+//! A failed request gets the status of its cause, and the kit explains it.
 
 use axum::Router;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, post};
+use axum::routing::post;
 use oncebox::prelude::*;
 use oncebox_testing::HttpRequest;
 use serde_json::json;
 
 use crate::shop::{given, order, then_problem, with_routes};
 
-fn reports(route: MethodRouter<Table>, request: HttpRequest) -> Vec<&'static str> {
-    with_routes(Router::new().route("/orders", route)).when_requested(request).kit().mistakes()
-}
-
 fn without_key() -> HttpRequest {
     HttpRequest::post("/orders", ())
-}
-
-#[test]
-fn a_stored_cookie_is_reported() {
-    let inside = |cookie: &'static str| {
-        post(async move |commit: Commit| {
-            commit.key_optional().run(async |_| Ok((Transaction::new(), [("set-cookie", cookie)]))).await
-        })
-    };
-    assert_eq!(reports(inside("session=c2VjcmV0=="), order("k")), ["cookie-stored"]);
-    assert!(reports(inside("session=secret"), without_key()).is_empty());
-    assert!(reports(inside("session=; Max-Age=0"), order("k")).is_empty());
-
-    let outside = async |commit: Commit| {
-        ([("set-cookie", "session=secret")], commit.run(async |_| Ok((Transaction::new(), ()))).await)
-    };
-    let api = with_routes(Router::new().fallback(outside)).when_requested(order("k")).then_status(200);
-    assert!(api.kit().mistakes().is_empty());
-    assert!(!format!("{:?}", api.kit().memory().items("inbox")).contains("secret"));
-}
-
-#[test]
-fn a_stored_refusal_is_reported_if_nothing_is_written() {
-    let answer = |status: StatusCode, writes: bool| {
-        post(async move |commit: Commit| {
-            let put = writes.then(|| Table::new("orders", ["id"]).put(json!({ "id": "declined" })));
-            let transaction = || put.into_iter().fold(Transaction::new(), Transaction::apply);
-            commit.key_optional().run(async |_| Ok((transaction(), status))).await
-        })
-    };
-    for status in [StatusCode::CONFLICT, StatusCode::SERVICE_UNAVAILABLE] {
-        assert_eq!(reports(answer(status, false), order("k")), ["refusal-stored"]);
-        assert!(reports(answer(status, true), order("k")).is_empty());
-        assert!(reports(answer(status, false), without_key()).is_empty());
-    }
-    assert!(reports(answer(StatusCode::NO_CONTENT, false), order("k")).is_empty());
-    let as_error =
-        async |commit: Commit| commit.run(async |_| Err::<(Transaction, ()), _>(ApiError::new(409, "sold out"))).await;
-    assert!(reports(post(as_error), order("k")).is_empty());
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -43,7 +43,9 @@ fn bytes_and_repeated_headers_are_replayed_as_they_were() {
     };
     for gateway in [std::convert::identity, HttpRequest::rest_api] {
         let request = |last: u8| gateway(HttpRequest::new("PUT", "/").key("k").body("image/png", [0xff, 0, last]));
-        let (api, first) = last(with_routes(Router::new().fallback(upload)).when_requested(request(1)));
+        let allowed = given().setting("ALLOW_MISTAKES", "cookie-stored");
+        let api = allowed.producer_function(|env| env.router("shop", Router::new().fallback(upload)));
+        let (api, first) = last(api.when_requested(request(1)));
         assert_eq!(first.body(), [0xff, 0, 1]);
         let values = |name| Vec::from_iter(first.headers().filter(|each| each.0 == name).map(|each| each.1)).join(", ");
         assert_eq!((values("set-cookie"), values("link")), ("a=1, b=2".into(), "<1>, <2>".into()));
@@ -142,7 +144,9 @@ async fn a_repeated_request_gets_the_first_response_after_any_refusal_in_any_inb
             };
             let mut first = send(&before, false, "k").await;
             assert_eq!(first["body"], "placed");
-            let rows = || ["inbox", "app", "old"].map(|table| store.stream(table).len());
+            let commits =
+                |table| store.items(table).iter().filter(|row| !row.contains_key("oncebox_refused_at")).count();
+            let rows = || ["inbox", "app", "old"].map(commits);
             let written = rows();
             first["headers"]["idempotent-replayed"] = "true".into();
             assert_eq!(send(&after, true, "k").await, first, "{path} with {after:?}");

@@ -71,6 +71,50 @@ fn a_route_that_commits_through_the_outbox_writes_once() {
     }
 }
 
+#[test]
+fn an_error_after_a_commit_without_a_key_invites_no_repeat() {
+    let later = async |State(outbox): State<Outbox>| {
+        outbox.commit(add_one()).await?;
+        Err::<(), ApiError>("the mail server is down".into())
+    };
+    let as_text = async |State(outbox): State<Outbox>| {
+        let result = outbox.run(async |_| Ok::<_, Error>((add_one(), ()))).await;
+        Ok::<_, ApiError>(result.map_err(|error| format!("cannot order: {error}"))?)
+    };
+    let cancelled = async |State(outbox): State<Outbox>| {
+        Ok::<_, ApiError>(tokio::time::timeout(Duration::from_millis(1), outbox.commit(add_one())).await?.map(drop)?)
+    };
+    let before_run = async |commit: Commit, State(outbox): State<Outbox>| {
+        outbox.commit(add_one()).await?;
+        let failing = async |_| Err::<(Transaction, ()), _>("the price is unknown".into());
+        Ok::<_, ApiError>(commit.key_optional().run(failing).await)
+    };
+    let (lost, none) = (Fault::ResponseLost, Fault::Pass);
+    let cases = [(post(later), &none), (post(before_run), &none), (post(as_text), &lost), (post(cancelled), &lost)];
+    for (route, fault) in cases {
+        for request in [keyless(), keyless().key("k")] {
+            let api = serving(route.clone()).with_constant_fault(fault.clone()).when_requested(request);
+            let api = then_problem(api, 504, "outcome-unknown").then_has("orders", "o-1", json!({ "quantity": 1 }));
+            assert!(!api.body()["detail"].to_string().contains("Key"), "{}", api.body());
+            api.then_returned(|response| assert_eq!(response.header("retry-after"), None));
+        }
+    }
+}
+
+#[test]
+fn an_error_after_a_refused_commit_or_one_with_a_key_still_invites_a_repeat() {
+    let refused = async |State(outbox): State<Outbox>| Ok::<_, ApiError>(outbox.commit(add_one()).await.map(drop)?);
+    let api = serving(post(refused)).with_constant_fault(Fault::Throttled);
+    then_problem(api.when_requested(keyless()), 503, "unavailable");
+
+    let later = async |commit: Commit| {
+        commit.key_optional().run(async |_| Ok((add_one(), ()))).await;
+        ApiError::from("the mail server is down")
+    };
+    then_problem(serving(post(later)).when_requested(keyless().key("k")), 500, "failed");
+    then_problem(serving(post(later)).when_requested(keyless()), 504, "outcome-unknown");
+}
+
 fn committing(options: fn(Commit) -> Commit) -> Api<()> {
     serving(post(move |commit: Commit| async move { options(commit).run(async |_| Ok((add_one(), ()))).await }))
 }

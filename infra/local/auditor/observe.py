@@ -87,7 +87,7 @@ def observe(system, accepted: list[str], published: list[Event]) -> Observed:
         totals=by_key("charges", "order_id").get("#totals", {}),
         outbox=unpublished(system),
         timers=scan(aws, tables["timers"]) if "timers" in tables else [],
-        inbox=Counter(row["pk"].partition("#")[0] for row in scan(aws, tables["inbox"])),
+        inbox=Counter(row["pk"].partition("#")[0] for row in scan(aws, tables["inbox"]) if "oncebox_refused_at" not in row),
         # Parts of a large body have no owner.
         quarantined=[row for row in scan(aws, tables["quarantine"]) if "owner" in row],
         dead_letters=sum(depth(aws, url) for url in system.dlqs.values()),

@@ -17,6 +17,10 @@ pub(crate) const FIRST_KEY: &str = "oncebox_first_key";
 pub(crate) const RESPONSE_HEAD: &str = "response_head";
 /// The exact hash of an HTTP request, which is the same behind every gateway.
 pub(crate) const REQUEST_HASH: &str = "oncebox_request_hash";
+/// A hash of the credentials to which the response belongs, or a mark that no repeat gets the response.
+pub(crate) const CREDENTIALS: &str = "oncebox_credentials";
+/// When a request was refused, in epoch microseconds. Nothing was committed with such a row.
+pub(crate) const REFUSED_AT: &str = "oncebox_refused_at";
 
 /// The value of the sort key, if the table has one. The partition key alone identifies a row.
 pub(crate) const SORT_KEY_VALUE: &str = "INBOX";
@@ -24,3 +28,6 @@ pub(crate) const SORT_KEY_VALUE: &str = "INBOX";
 /// The condition of a put that replaces a lost row. It holds for an absent row too, so it fits both keys of a layout that
 /// has two.
 pub(crate) const NOT_REDONE: &str = "attribute_not_exists(oncebox_restore) OR oncebox_restore < :restore";
+
+/// How the condition of a request's put ends. The put replaces the row of a refusal from before its attempt began.
+pub(crate) const OR_REFUSED_EARLIER: &str = " OR oncebox_refused_at <= :began";

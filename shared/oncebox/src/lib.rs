@@ -246,7 +246,6 @@ pub mod relay;
 #[cfg(feature = "operations")]
 #[doc(hidden)]
 pub mod restore;
-#[cfg(any(feature = "http", feature = "router"))]
 mod secrets;
 mod sync;
 pub mod telemetry;

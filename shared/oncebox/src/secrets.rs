@@ -46,9 +46,31 @@ pub(crate) fn is_secret(name: &str) -> bool {
         || name.strip_suffix("token").is_some_and(|kind| !ends_with(kind, &PUBLIC_TOKENS))
 }
 
+/// Returns whether `name` says that its value is a secret that a person has chosen, so that its hash can confirm a guess.
+pub(crate) fn is_password(name: &str) -> bool {
+    const PASSWORDS: [&str; 5] = ["password", "passwd", "passphrase", "passcode", "pwd"];
+    /// What forms append if they have several fields for passwords.
+    const ROLES: [&str; 10] =
+        ["", "again", "check", "confirm", "confirmation", "current", "new", "old", "repeat", "verify"];
+
+    let name = name.to_ascii_lowercase().replace(|char: char| !char.is_alphabetic(), "");
+    let mut stems = ROLES.iter().filter_map(|role| name.strip_suffix(role));
+    stems.any(|stem| matches!(stem, "pass" | "pin") || PASSWORDS.iter().any(|end| stem.ends_with(end)))
+}
+
 #[cfg(test)]
 mod tests {
-    use super::is_secret;
+    use super::{is_password, is_secret};
+
+    #[test]
+    fn a_password_can_have_its_role_at_either_end_of_its_name() {
+        for name in "password new_password passwordConfirmation password2 user[password] PIN pass".split(' ') {
+            assert!(is_password(name), "{name}");
+        }
+        for name in "password_changed_at password_hint boarding_pass spin new access_token".split(' ') {
+            assert!(!is_password(name), "{name}");
+        }
+    }
 
     #[test]
     fn the_end_of_a_name_says_whether_it_is_a_secret() {

@@ -15,10 +15,9 @@ async fn import(file: Import, outbox: Outbox, products: Table) -> Result<(), Err
     for (number, rows) in (file.first_part..).zip(file.rows.chunks(25)) {
         let key = format!("part-{number}").parse()?;
         let part = IdempotentRequest::new("import", &file.import_id, &key, &serde_json::to_string(rows)?);
-        let decide = async |reads| Ok((create(rows, reads, &products).await?.idempotent(part), ()));
-        let Err(error) = outbox.run::<_, Error>(decide).await else { continue };
+        let decide = async |reads| Ok((create(rows, reads, &products).await?, "imported"));
+        let Err(error) = outbox.run_idempotent::<_, Error>(part, decide).await else { continue };
         let cause = match error.downcast_ref() {
-            Some(CommitError::AlreadyCommitted { .. }) => continue,
             // `index` counts the writes, and each row has one.
             Some(CommitError::ConditionFailed { index, .. }) => format!("{} is in use", rows[*index]["sku"]),
             _ => redacted_message(&*error),

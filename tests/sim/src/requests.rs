@@ -84,12 +84,6 @@ impl Login {
     const ALL: [Self; 5] =
         [Self::AroundRouter, Self::OnRoute, Self::BeforeCommit, Self::AfterCommit, Self::AfterNaming];
 
-    fn stranger(self) -> Client {
-        // For a caller with a name, status 403 is a rule of the business.
-        let is_401 = self == Self::AfterNaming || fastrand::bool();
-        Client::Stranger(if is_401 { StatusCode::UNAUTHORIZED } else { StatusCode::FORBIDDEN })
-    }
-
     fn router(self, world: Arc<World>, route: Route, order: Order) -> Router {
         let place = move |commit: Commit, reads: Reads| route.place(world, order, commit, reads);
         let name = async |mut request: Request| {
@@ -159,7 +153,8 @@ pub(crate) async fn send_copies(world: &Arc<World>, route: Route, order: &Order)
         send(Client::Owner).await;
     };
     futures::future::join(send(Client::Owner), impatient).await;
-    futures::future::join3(send(login.stranger()), send(fastrand::choice(OTHERS).unwrap()), send(Client::Owner)).await;
+    let stranger = Client::Stranger(fastrand::choice([StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN]).unwrap());
+    futures::future::join3(send(stranger), send(fastrand::choice(OTHERS).unwrap()), send(Client::Owner)).await;
 }
 
 async fn send_until_answered(world: &Arc<World>, route: Route, login: Login, order: &Order, client: Client) {

@@ -154,11 +154,13 @@ impl<T> Scenario<T> {
         self
     }
 
-    /// Checks that the last delivery or call changed no table.
+    /// Checks that the last delivery or call changed no table. The inbox row that only notes the refusal of a request does not count.
     #[track_caller]
     pub fn then_nothing_written(self) -> Self {
         let tables = self.kit.memory().tables();
-        let changed: Vec<&String> = tables.iter().filter(|table| !self.changes(table).is_empty()).collect();
+        let is_write =
+            |change: &StreamRecord| change.new_image.as_ref().is_none_or(|row| !row.contains_key("oncebox_refused_at"));
+        let changed: Vec<&String> = tables.iter().filter(|table| self.changes(table).iter().any(is_write)).collect();
         if !changed.is_empty() {
             self.fail(format_args!("expected no write, but these tables changed: {changed:?}"));
         }

@@ -98,7 +98,7 @@ impl Object<'_> {
 }
 
 /// Returns the text of a string in quotation marks.
-fn decode(string: &str) -> Cow<'_, str> {
+pub(super) fn decode(string: &str) -> Cow<'_, str> {
     if !string.contains('\\') {
         return Cow::Borrowed(string.trim_matches('"'));
     }

@@ -11,7 +11,7 @@ use jiff::tz::Offset;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
-use super::content::{exact_number, next_token};
+use super::content::{decode, exact_number, next_token};
 use crate::json;
 
 /// Removes the byte order mark, which .NET and Windows editors write.
@@ -70,6 +70,16 @@ pub(crate) fn with_integers<T: DeserializeOwned>(json: &str) -> String {
     let signed = map_tokens(json, |token| if is_number(token) { as_integer(token) } else { token.into() });
     let unsigned = map_tokens(&signed, |token| if token == "-0" { "0" } else { token }.into());
     if signed == unsigned || serde_json::from_str::<T>(&signed).is_ok() { signed } else { unsigned }
+}
+
+/// Returns the name of each member at any depth of a JSON object or array, and the text from its value to the end. It builds no
+/// tree, and does not check that the JSON is valid.
+pub(crate) fn fields(text: &str) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
+    let json = Some(without_bom(text).trim_start()).filter(|json| json.starts_with(['{', '[']));
+    std::iter::successors(json.and_then(next_token), |(_, rest)| next_token(rest)).filter_map(|(token, rest)| {
+        let value = rest.trim_start().strip_prefix(':')?;
+        Some((decode(token), value.trim_start()))
+    })
 }
 
 /// Replaces each token of valid JSON. Spaces keep the positions of errors.

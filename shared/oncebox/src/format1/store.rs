@@ -19,7 +19,7 @@ use super::rows::{copy, upgrade};
 use crate::dynamodb::attributes::{Attributes, strings};
 use crate::dynamodb::{CancelCode, CancelReason, Database, Item, Layer, SentWrite, Store, StoreError, WriteError};
 use crate::event::sha256_hex;
-use crate::inbox_row::{NOT_REDONE, PROCESSED_AT, RESPONSE, SORT_KEY_VALUE};
+use crate::inbox_row::{NOT_REDONE, PROCESSED_AT, REFUSED_AT, RESPONSE, SORT_KEY_VALUE};
 
 /// Returns a database for which `table`, a table of pending calls, can have either format.
 pub(crate) fn detect(database: &Database, table: &str) -> Database {
@@ -204,8 +204,9 @@ impl Translator {
             Some(RowFormat::SortKeyNamed) => row_key(pk),
             _ => strings([("pk", pk), ("sk", SORT_KEY_VALUE)]),
         };
-        // An item of the user can have the same key.
-        let mut row = self.inner.get(&self.table, key).await?.filter(|row| row.contains_key(PROCESSED_AT));
+        // An item of the user can have the same key. The row of a refusal must not keep a later request from using its key.
+        let is_commit = |row: &Item| row.contains_key(PROCESSED_AT) && !row.contains_key(REFUSED_AT);
+        let mut row = self.inner.get(&self.table, key).await?.filter(is_commit);
         row.iter_mut().for_each(|row| upgrade(row, pk));
         Ok(row)
     }
@@ -336,7 +337,9 @@ impl Translator {
         let pk = self.inbox_row_of(action)?;
         if let Some(put) = &action.put {
             let mut put = put.clone();
-            let condition = if is_redo(action) { put.condition_expression } else { absent };
+            // A redo and a request can replace a row, and only their conditions have a value.
+            let own = put.condition_expression.filter(|_| put.expression_attribute_values.is_some());
+            let condition = own.map(|condition| condition.replace("#pk", "pk")).or(absent);
             (put.table_name, put.condition_expression, put.expression_attribute_names) = (table, condition, None);
             copy(&mut put.item, [(&*mirror.ttl, "expires_at")]);
             downgrade(&mut put.item, &pk);

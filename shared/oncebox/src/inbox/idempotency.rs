@@ -1,18 +1,25 @@
 //! Idempotent requests of a write API.
+//!
+//! The inbox has at most one row for a key. A commit's row has the response, and cancels every later commit. A refusal's row has
+//! only its time, and cancels the attempts that began before it. Otherwise, a slow first attempt could commit after its client has
+//! repeated the request and been refused. A later attempt replaces that row, in the put that every commit has anyway.
 
 use std::borrow::Cow;
+use std::collections::HashSet;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use aws_sdk_dynamodb::types::TransactWriteItem;
+use aws_sdk_dynamodb::types::{Put, TransactWriteItem};
 use jiff::Timestamp;
 
 use super::InboxTable;
 use crate::dynamodb::attributes::{Attributes, number, string};
 use crate::dynamodb::{CancelCode, CancelReason, Item};
-use crate::event::{bounded_key, escape_hash_sign, sha256_hex};
+use crate::event::{bounded_key, escape_hash_sign, lenient, sha256_hex};
 use crate::inbox_row;
+use crate::secrets::is_secret;
+use crate::telemetry::Mistake;
 
 /// Characters of a key.
 const MAX_KEY: usize = 255;
@@ -20,6 +27,12 @@ const MAX_KEY: usize = 255;
 const MAX_RESPONSE: usize = 16 * 1024;
 /// Bytes of a router's stored response, with its head. An item can have 400 KB.
 pub(crate) const MAX_ROUTER_RESPONSE: usize = 256 * 1024;
+/// How long the row of a refusal stays at least. An attempt in Lambda ends within 15 minutes.
+const REFUSAL_WINDOW: Duration = Duration::from_secs(3600);
+/// The hash in the row of a refusal. No request has it, so version 0.1 takes the key for that of another request.
+const NO_REQUEST: &str = "refused";
+/// What a row has instead of a hash of [`Credentials::Password`].
+const NOT_HASHED: &str = "password";
 
 /// The value of an `Idempotency-Key` header.
 ///
@@ -109,12 +122,36 @@ fn unquote(rest: &str) -> Option<String> {
 #[must_use]
 pub struct IdempotentRequest {
     pk: String,
-    body_hash: String,
-    /// Decides instead of `body_hash`, if the stored row has one too.
-    exact_hash: Option<String>,
+    #[debug(skip)]
+    hashes: RequestHashes,
+    /// The hashes of the request with its passwords. They are never stored, but rows of version 0.1 have them.
+    #[debug(skip)]
+    former_hashes: Option<RequestHashes>,
+    /// `None` if everybody who can use the key may get the response.
+    #[debug(skip)]
+    credentials: Option<Credentials>,
+    /// When this attempt began to decide. Without it, the time of its commit counts.
+    began: Option<Timestamp>,
     #[debug("<{} bytes>", response.body.len())]
     pub(crate) response: StoredResponse,
     window: Duration,
+}
+
+/// What two requests with the same key must have in common.
+#[derive(Clone)]
+pub(crate) struct RequestHashes {
+    pub(crate) content: String,
+    /// Decides instead of `content`, if the stored row has one too.
+    pub(crate) exact: Option<String>,
+}
+
+/// What a repeat must prove to get the stored response.
+#[derive(Clone)]
+pub(crate) enum Credentials {
+    /// The hash of the request's tokens, of which there can be none.
+    Tokens(String),
+    /// The request has a password, whose hash would confirm a guess. So no repeat can prove that it has the same one.
+    Password,
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -124,10 +161,29 @@ pub(crate) struct StoredResponse {
     pub(crate) head: Option<String>,
 }
 
+impl StoredResponse {
+    /// Reports a field of a JSON body that is named like a secret, and that has a text.
+    fn report_secret(&self) {
+        let has_text = |value: &str| value.starts_with('"') && !value.starts_with("\"\"");
+        // The rows of a long list repeat their names.
+        let mut checked = HashSet::new();
+        let mut fields = lenient::fields(&self.body).filter(|(_, value)| has_text(value));
+        // The name can be a key of the user's map, so the report must not quote it.
+        if fields.any(|(name, _)| checked.insert(name.clone()) && is_secret(&name)) {
+            Mistake::TokenStored.report(
+                "the inbox would store a response with a field that is named like a secret, such as access_token or password",
+            );
+        }
+    }
+}
+
 /// What the stored row says about a request that was sent again.
 pub(crate) enum RepeatedRequest {
     Same(StoredResponse),
     Different,
+    /// It looks like the same request, but does not have the credentials to which the response belongs.
+    OtherCredentials,
+    /// Another attempt is being committed, or has been refused since this one began.
     InProgress,
     /// It is the same request, but a restore may have lost what it wrote.
     Lost,
@@ -137,23 +193,39 @@ impl IdempotentRequest {
     /// Identifies a request. `api` names its kind and must not be the name of a consumer, and `client` must be an
     /// authenticated identity, never a value supplied by the caller. `body` is what two requests with the same key must
     /// have in common: method, path and query if they vary, and the body, preferably parsed and in a canonical form.
+    /// Leave passwords out of it, because the inbox stores its hash.
     pub fn new(api: &str, client: &str, key: &IdempotencyKey, body: &str) -> Self {
+        Self::of_hashes(api, client, key, RequestHashes { content: sha256_hex(body), exact: None })
+    }
+
+    pub(crate) fn of_hashes(api: &str, client: &str, key: &IdempotencyKey, hashes: RequestHashes) -> Self {
         let request = bounded_key(format!("{}#{key}", escape_hash_sign(client)));
         Self {
             pk: format!("{}#{request}", escape_hash_sign(api)),
-            body_hash: sha256_hex(body),
-            exact_hash: None,
+            hashes,
+            former_hashes: None,
+            credentials: None,
+            began: None,
             response: StoredResponse::default(),
             window: Duration::from_secs(30 * 86_400),
         }
     }
 
-    #[cfg(feature = "aws")]
-    pub(crate) fn with_exact_hash(self, hash: String) -> Self {
-        Self { exact_hash: Some(hash), ..self }
+    /// States that the hashes leave out a password. `whole` has it.
+    pub(crate) fn with_password(self, whole: RequestHashes) -> Self {
+        Self { former_hashes: Some(whole), credentials: Some(Credentials::Password), ..self }
     }
 
-    /// Sets the response to store, at most 16 KiB.
+    /// Keeps the response from repeats with other credentials.
+    pub(crate) fn belonging_to(self, credentials: Credentials) -> Self {
+        Self { credentials: self.credentials.or(Some(credentials)), ..self }
+    }
+
+    pub(crate) fn begun_at(self, time: Timestamp) -> Self {
+        Self { began: Some(time), ..self }
+    }
+
+    /// Sets the response to store, at most 16 KiB. It is stored in clear text, so a JSON field that is named like a secret stops the commit.
     pub fn response(self, response: impl Into<String>) -> Self {
         self.stored(StoredResponse { body: response.into(), head: None })
     }
@@ -176,30 +248,48 @@ impl IdempotentRequest {
         if bytes > limit {
             return Err(format!("a response of {bytes} bytes cannot be stored; the limit is {limit}"));
         }
-        let window = i64::try_from(self.window.as_secs()).unwrap_or(i64::MAX);
-        let attributes = [
-            (inbox_row::PROCESSED_AT, number(now.as_millisecond())),
-            (inbox_row::CONTENT_HASH, string(&self.body_hash)),
-            (inbox_row::RESPONSE, string(body)),
+        self.response.report_secret();
+
+        let mut put = self.row(table, now, self.window, &self.hashes.content, body)?;
+        let credentials = self.credentials.as_ref().map(|credentials| match credentials {
+            Credentials::Tokens(hash) => hash.as_str(),
+            Credentials::Password => NOT_HASHED,
+        });
+        let optional = [
+            (inbox_row::RESPONSE_HEAD, head.as_deref()),
+            (inbox_row::REQUEST_HASH, self.hashes.exact.as_deref()),
+            (inbox_row::CREDENTIALS, credentials),
         ];
-        let put = table.put(&self.pk, now.as_second().saturating_add(window), attributes);
-        let mut put = put.map_err(|error| error.to_string())?;
-        for (name, value) in [(inbox_row::RESPONSE_HEAD, head), (inbox_row::REQUEST_HASH, &self.exact_hash)] {
-            if let Some(value) = value {
-                put.item.insert(name.to_owned(), string(value));
-            }
-        }
-        Ok(TransactWriteItem::builder().put(put).build())
+        put.item.extend(optional.into_iter().filter_map(|(name, value)| Some((name.to_owned(), string(value?)))));
+        Ok(replacing_refusal(put, self.began.unwrap_or(now)))
+    }
+
+    /// Returns the put that records a refusal, and that fails with the request's row if it was committed.
+    pub(crate) fn refusal(&self, table: &InboxTable, now: Timestamp) -> Result<TransactWriteItem, String> {
+        let mut put = self.row(table, now, REFUSAL_WINDOW, NO_REQUEST, "")?;
+        put.item.insert(inbox_row::REFUSED_AT.to_owned(), number(now.as_microsecond()));
+        Ok(replacing_refusal(put, now))
     }
 
     /// Returns a put whose condition is never true, so that it fails with the request's row if there is one. The role of an
     /// API has no permission to read the inbox.
     pub(crate) fn probe(&self, table: &InboxTable, now: Timestamp) -> Result<TransactWriteItem, String> {
-        let mut action = self.clone().response("").put(table, now)?;
-        if let Some(condition) = action.put.as_mut().and_then(|put| put.condition_expression.as_mut()) {
+        let mut put = self.row(table, now, REFUSAL_WINDOW, NO_REQUEST, "")?;
+        if let Some(condition) = &mut put.condition_expression {
             *condition = format!("{condition} AND {}", condition.replace("_not", ""));
         }
-        Ok(action)
+        Ok(TransactWriteItem::builder().put(put).build())
+    }
+
+    /// Returns a put with the attributes by which every layout and format recognises the row of a request.
+    fn row(&self, table: &InboxTable, now: Timestamp, window: Duration, hash: &str, body: &str) -> Result<Put, String> {
+        let window = i64::try_from(window.as_secs()).unwrap_or(i64::MAX);
+        let attributes = [
+            (inbox_row::PROCESSED_AT, number(now.as_millisecond())),
+            (inbox_row::CONTENT_HASH, string(hash)),
+            (inbox_row::RESPONSE, string(body)),
+        ];
+        table.put(&self.pk, now.as_second().saturating_add(window), attributes).map_err(|error| error.to_string())
     }
 
     /// Explains a failure of the action that [`put`](Self::put) returned, or returns `None` if another action stopped
@@ -213,22 +303,39 @@ impl IdempotentRequest {
     }
 
     /// Compares the request with the row that has its key.
-    pub(crate) fn compare(&self, stored: &Item) -> Option<RepeatedRequest> {
+    fn compare(&self, stored: &Item) -> Option<RepeatedRequest> {
+        if stored.contains_key(inbox_row::REFUSED_AT) {
+            return Some(RepeatedRequest::InProgress);
+        }
         let mut stored = stored.clone();
         super::layout::make_plain(&mut stored);
-        let is_same = match (stored.string(inbox_row::REQUEST_HASH), &self.exact_hash) {
+
+        let owner = stored.string(inbox_row::CREDENTIALS);
+        let own = self.former_hashes.as_ref().filter(|_| owner.is_none()).unwrap_or(&self.hashes);
+        let is_same = match (stored.string(inbox_row::REQUEST_HASH), &own.exact) {
             (Some(first), Some(own)) => first == own.as_str(),
-            _ => stored.string(inbox_row::CONTENT_HASH)? == self.body_hash,
+            _ => stored.string(inbox_row::CONTENT_HASH)? == own.content,
         };
         if !is_same {
             return Some(RepeatedRequest::Different);
         }
+        if owner.is_some_and(|owner| !matches!(&self.credentials, Some(Credentials::Tokens(own)) if *own == owner)) {
+            return Some(RepeatedRequest::OtherCredentials);
+        }
+
         let text = |name| stored.string(name).map(Cow::into_owned);
         Some(RepeatedRequest::Same(StoredResponse {
             body: text(inbox_row::RESPONSE)?,
             head: text(inbox_row::RESPONSE_HEAD),
         }))
     }
+}
+
+/// Lets a put replace the row of a refusal, unless that is later than `began`. So the time in such a row never decreases.
+fn replacing_refusal(mut put: Put, began: Timestamp) -> TransactWriteItem {
+    put.condition_expression = put.condition_expression.map(|absent| absent + inbox_row::OR_REFUSED_EARLIER);
+    put.expression_attribute_values = Some([(":began".to_owned(), number(began.as_microsecond()))].into());
+    TransactWriteItem::builder().put(put).build()
 }
 
 #[cfg(test)]

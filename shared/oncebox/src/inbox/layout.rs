@@ -12,7 +12,9 @@ use futures::future::BoxFuture;
 use crate::dynamodb::attributes::{Attributes, string};
 use crate::dynamodb::{Database, Item, Layer, SentWrite, Store, StoreError, WriteError};
 use crate::event::sha256_hex;
-use crate::inbox_row::{CONTENT_HASH, EVENT_TYPE, NOT_REDONE, PROCESSED_AT, RESPONSE, RESPONSE_HEAD, SORT_KEY_VALUE};
+use crate::inbox_row::{
+    CONTENT_HASH, EVENT_TYPE, NOT_REDONE, OR_REFUSED_EARLIER, PROCESSED_AT, RESPONSE, RESPONSE_HEAD, SORT_KEY_VALUE,
+};
 
 const PREFIX: &str = "oncebox_";
 const ATTRIBUTES: [&str; 5] = [PROCESSED_AT, EVENT_TYPE, CONTENT_HASH, RESPONSE, RESPONSE_HEAD];
@@ -96,7 +98,7 @@ impl Rows {
     fn convert_action(&self, action: &mut TransactWriteItem) -> Option<TransactWriteItem> {
         let is_ours = |table: &str, condition: &str| {
             // The probe for a request has a second, contrary condition.
-            let first = condition.split(" AND attribute_exists(").next();
+            let first = condition.trim_end_matches(OR_REFUSED_EARLIER).split(" AND attribute_exists(").next();
             table == &*self.table
                 && matches!(first, Some("attribute_not_exists(pk)" | "attribute_not_exists(#pk)" | NOT_REDONE))
         };

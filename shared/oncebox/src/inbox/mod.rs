@@ -33,8 +33,8 @@ mod table;
 
 #[cfg(feature = "consumer")]
 pub(crate) use age::{RaisedWindow, remembered_days, row_lifetime, too_old};
+pub(crate) use idempotency::{Credentials, MAX_ROUTER_RESPONSE, RepeatedRequest, RequestHashes, StoredResponse};
 pub use idempotency::{IdempotencyKey, IdempotentRequest, InvalidIdempotencyKey};
-pub(crate) use idempotency::{MAX_ROUTER_RESPONSE, RepeatedRequest, StoredResponse};
 pub use key::{InboxKey, TransactionFailure};
 pub use layout::InboxLayout;
 pub(crate) use layout::make_plain;

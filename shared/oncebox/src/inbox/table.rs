@@ -10,7 +10,7 @@ use crate::config::Reader;
 use crate::dynamodb::attributes::{Attributes, number, string};
 use crate::dynamodb::{Database, Item};
 use crate::format1::{self, Mirror};
-use crate::inbox_row::{RESPONSE, SORT_KEY_VALUE};
+use crate::inbox_row::{REFUSED_AT, RESPONSE, SORT_KEY_VALUE};
 
 /// The table that has the inbox rows, with the names of its key and TTL attributes.
 ///
@@ -162,14 +162,14 @@ impl InboxTable {
         self.sort_key.is_some()
     }
 
-    /// Returns the API and the key of the request, if this item of the table is the row of an idempotent request.
+    /// Returns the API and the key of the request, if this item of the table is the row of a committed request.
     pub(crate) fn request_of(&self, row: &Item) -> Option<(String, String)> {
         let pk = row.string(&self.partition_key)?;
         let (api, _) = pk.split_once('#')?;
         let key = self.event_of(row, api)?;
         let mut row = row.clone();
         super::layout::make_plain(&mut row);
-        row.contains_key(RESPONSE).then(|| (api.to_owned(), key))
+        (row.contains_key(RESPONSE) && !row.contains_key(REFUSED_AT)).then(|| (api.to_owned(), key))
     }
 
     fn key_attributes<'a>(&'a self, pk: &'a str) -> impl Iterator<Item = (String, AttributeValue)> {

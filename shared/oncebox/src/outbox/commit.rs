@@ -29,7 +29,7 @@ use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 
 use super::missing::Missing;
-use super::{Countdowns, Destination, Routes, Row, Transaction};
+use super::{Countdowns, Destination, Routes, Row, Transaction, unkeyed};
 use crate::dynamodb::guard::{self, Run, Seen};
 use crate::dynamodb::{
     Address, CancelCode, CancelReason, Database, FailedWrite, Intent, Item, ItemId, Review, StoreError, Table,
@@ -333,7 +333,15 @@ impl Outbox {
             return Ok(CommitOutcome::Outdated(vec![read]));
         }
 
+        let is_unkeyed = commit.request.is_none();
+        if is_unkeyed {
+            unkeyed::sending();
+        }
         if let Err(unconfirmed) = self.send(&mut commit, deadline).await {
+            if is_unkeyed && !unconfirmed.is_in_doubt && !matches!(unconfirmed.error, WriteError::OutcomeUnknown { .. })
+            {
+                unkeyed::refused();
+            }
             // The item that DynamoDB has returned can show that a condition was false by mistake.
             if let Some(stop) = Stop::take().filter(|_| !unconfirmed.is_in_doubt && !unconfirmed.has_false_guard) {
                 return self.stopped(stop, commit.request.as_ref()).await;
@@ -365,9 +373,7 @@ impl Outbox {
     fn prepare(&self, transaction: Transaction, seen: &Seen) -> Result<PreparedCommit<'_>, String> {
         let Transaction { actions, outgoing: Outgoing { events, timers }, request, has_second_key } = transaction;
         if has_second_key {
-            Mistake::ArgumentIgnored.report(
-                "a transaction is made idempotent twice, which commit.run does by itself, and only the last key is stored",
-            );
+            Mistake::ArgumentIgnored.report("a transaction is made idempotent twice, and only the last key is stored");
         }
 
         // The business writes come first, so that their positions in DynamoDB's response are the caller's.
@@ -444,7 +450,7 @@ impl Outbox {
             WriteError::OutcomeUnknown { .. } => return Err(CommitError::OutcomeUnknown { event_ids, source: error }),
         };
 
-        // The inbox already has a row for the request. That row stays, so it also cancels an attempt that arrives late.
+        // The inbox already has a row for the request. It also cancels an attempt that arrives late.
         if let Some(repeated) = request.as_ref().and_then(|request| self.recognise(request, reasons.last()?)) {
             return Ok(CommitOutcome::Repeated(repeated));
         }
@@ -553,7 +559,7 @@ impl From<RepeatedRequest> for CommitError {
     fn from(repeated: RepeatedRequest) -> Self {
         match repeated {
             RepeatedRequest::Same(first) => Self::AlreadyCommitted { response: first.body },
-            RepeatedRequest::Different => Self::IdempotencyKeyReused,
+            RepeatedRequest::Different | RepeatedRequest::OtherCredentials => Self::IdempotencyKeyReused,
             RepeatedRequest::InProgress => Self::RequestInProgress,
             RepeatedRequest::Lost => Self::RequestLost,
         }

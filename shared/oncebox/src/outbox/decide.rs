@@ -5,7 +5,8 @@ use super::{CommitError, Outbox, Transaction};
 use crate::dynamodb::WriteError;
 use crate::dynamodb::guard::{Run, Seen, read_log};
 use crate::effect::Reads;
-use crate::inbox::RepeatedRequest;
+use crate::inbox::{IdempotentRequest, RepeatedRequest};
+use crate::telemetry::Mistake;
 use crate::time::Deadline;
 
 /// Why [`Outbox::decide_and_commit`] has no result.
@@ -15,6 +16,16 @@ pub(crate) enum NotDecided<E> {
     /// The inbox has a row with the key of the request.
     Repeated(RepeatedRequest),
     Commit(CommitError),
+}
+
+impl<E: From<CommitError>> NotDecided<E> {
+    fn into_error(self) -> E {
+        match self {
+            Self::Refused(error) => error,
+            Self::Repeated(repeated) => CommitError::from(repeated).into(),
+            Self::Commit(error) => error.into(),
+        }
+    }
 }
 
 /// The length of the read log before the first attempt. Later entries belong to no other commit, even if this one is cancelled.
@@ -32,9 +43,7 @@ impl Outbox {
     /// The transaction commits only if what `decide` saw is unchanged. Otherwise a clone of `decide` runs again, so it must have
     /// no effect of its own. An empty transaction writes and checks nothing.
     ///
-    /// The key of [`Transaction::idempotent`] counts only if `decide` returns its transaction. So refuse a request with a condition,
-    /// such as `leaving_at_least`. Otherwise, a repeated purchase of the last ticket gets your "sold out" instead of
-    /// [`CommitError::AlreadyCommitted`].
+    /// If the caller can repeat its request, use [`run_idempotent`](Self::run_idempotent).
     ///
     /// # Errors
     /// Returns the error of `decide`, or that of the [commit](Self::commit). If others keep changing an item for the whole
@@ -63,11 +72,60 @@ impl Outbox {
         &self,
         decide: impl AsyncFnOnce(Reads) -> Result<(Transaction, T), E> + Clone,
     ) -> Result<T, E> {
-        self.decide_and_commit(&Run::before_commit(), decide).await.map_err(|failure| match failure {
-            NotDecided::Refused(error) => error,
-            NotDecided::Repeated(repeated) => CommitError::from(repeated).into(),
-            NotDecided::Commit(error) => error.into(),
-        })
+        let decide = async move |reads| decide(reads).await.inspect(|(transaction, _)| transaction.report_own_key());
+        self.decide_and_commit(&Run::before_commit(), decide).await.map_err(NotDecided::into_error)
+    }
+
+    /// Does what [`run`](Self::run) does, but only once for the key of `request`. The outbox needs an [inbox table](Self::inbox).
+    ///
+    /// `decide` returns a response of at most 16 KiB, which is stored with the transaction, even with an empty one. A repeat writes
+    /// nothing and returns the first response, also if `decide` now fails. An error is not stored, so a later request can use its key.
+    ///
+    /// # Errors
+    /// Returns the errors of [`run`](Self::run), or [`CommitError::IdempotencyKeyReused`] if the key was used for another request.
+    ///
+    /// # Examples
+    /// ```
+    /// use oncebox::inbox::IdempotentRequest;
+    /// use oncebox::prelude::*;
+    ///
+    /// #[derive(serde::Deserialize)]
+    /// struct Show {
+    ///     seats: u32,
+    /// }
+    ///
+    /// async fn buy(outbox: &Outbox, shows: &Table, user: &str, key: &str, id: &str) -> Result<String, Error> {
+    ///     let buy = async |reads: Reads| match reads.get_item(shows, id).await? {
+    ///         Some(Show { seats: 1.. }) => Ok((Transaction::new().apply(shows.item(id).subtract("seats", 1)), "bought")),
+    ///         _ => Ok((Transaction::new(), "sold out")),
+    ///     };
+    ///     outbox.run_idempotent(IdempotentRequest::new("tickets", user, &key.parse()?, id), buy).await
+    /// }
+    /// ```
+    pub async fn run_idempotent<R: Into<String>, E: From<CommitError>>(
+        &self,
+        request: IdempotentRequest,
+        decide: impl AsyncFnOnce(Reads) -> Result<(Transaction, R), E> + Clone,
+    ) -> Result<String, E> {
+        let request = &request.begun_at(self.database.now());
+        let decide = async move |reads| {
+            let (transaction, response) = decide(reads).await?;
+            transaction.report_own_key();
+            if !request.response.body.is_empty() {
+                Mistake::ArgumentIgnored
+                    .report("run_idempotent stores the closure's response, and not that of .response(…)");
+            }
+            let response: String = response.into();
+            Ok((transaction.with_key(request.clone().response(&response)), response))
+        };
+        let failure = match self.decide_and_commit(&Run::before_commit(), decide).await {
+            Ok(response) => return Ok(response),
+            Err(failure) => failure,
+        };
+        match self.explain(failure, Some(request), |_| true).await {
+            NotDecided::Repeated(RepeatedRequest::Same(first)) => Ok(first.body),
+            failure => Err(failure.into_error()),
+        }
     }
 
     /// `request` has the reads that the caller has made outside of `decide`. The commit checks them too.

@@ -40,6 +40,7 @@ mod schedule;
 pub(crate) mod stored;
 pub(crate) mod timer;
 mod transaction;
+pub(crate) mod unkeyed;
 #[cfg(feature = "operations")]
 pub(crate) mod waiting;
 

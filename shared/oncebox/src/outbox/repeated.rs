@@ -1,52 +1,74 @@
 //! Finds the first response to a request that a client has sent again, whatever has stopped the second attempt.
 
+use aws_sdk_dynamodb::types::TransactWriteItem;
+use jiff::Timestamp;
+
 use super::missing::Missing;
 use super::{CommitError, NotDecided, Outbox};
 use crate::dynamodb::{CancelCode, WriteError};
-use crate::inbox::{IdempotentRequest, RepeatedRequest};
-use crate::telemetry::RedactedError;
+use crate::inbox::{IdempotentRequest, InboxTable, RepeatedRequest};
+use crate::inbox_row::REFUSED_AT;
 use crate::time::Deadline;
 
 impl Outbox {
-    /// Asks the inbox about a request whose transaction has not done that. The request can be a repeated one that is refused
-    /// because of what the first one wrote, or because time has passed.
+    /// Asks the inbox about a request that is not committed. It can be a repeated one that is refused because of what the first one
+    /// wrote, or because time has passed. `is_final` says whether the client takes an error of the closure as the end of its request.
     pub(crate) async fn explain<E>(
         &self,
         failure: NotDecided<E>,
         request: Option<&IdempotentRequest>,
+        is_final: impl FnOnce(&E) -> bool,
     ) -> NotDecided<E> {
-        let has_not_asked = matches!(
-            failure,
-            NotDecided::Refused(_) | NotDecided::Commit(CommitError::Invalid(_) | CommitError::Rejected(_))
-        );
-        let Some(request) = request.filter(|_| has_not_asked) else { return failure };
-        self.find_request(request)
-            .await
-            .map_or_else(NotDecided::Commit, |found| found.map_or(failure, NotDecided::Repeated))
+        let Some(request) = request else { return failure };
+        let is_final = match &failure {
+            NotDecided::Refused(error) => is_final(error),
+            NotDecided::Commit(CommitError::ConditionFailed { .. }) => true,
+            NotDecided::Commit(error @ (CommitError::Invalid(_) | CommitError::Rejected(_))) => {
+                !error.needs_deployment()
+            }
+            NotDecided::Commit(_) | NotDecided::Repeated(_) => return failure,
+        };
+        let found = if is_final { self.refuse_request(request).await } else { self.find_request(request).await };
+        found.map_or_else(NotDecided::Commit, |found| found.map_or(failure, NotDecided::Repeated))
     }
 
-    /// Returns what the inbox has for the key of `request`, without writing or reading it.
+    /// Returns the commit that the inbox has for the key of `request`, without writing or reading it.
     pub(crate) async fn find_request(
         &self,
         request: &IdempotentRequest,
     ) -> Result<Option<RepeatedRequest>, CommitError> {
+        self.ask_inbox(request, IdempotentRequest::probe).await
+    }
+
+    /// Returns the commit that the inbox has for the key of `request`. After `None`, no attempt that has already begun can commit.
+    pub(crate) async fn refuse_request(
+        &self,
+        request: &IdempotentRequest,
+    ) -> Result<Option<RepeatedRequest>, CommitError> {
+        self.ask_inbox(request, IdempotentRequest::refusal).await
+    }
+
+    async fn ask_inbox(
+        &self,
+        request: &IdempotentRequest,
+        action: fn(&IdempotentRequest, &InboxTable, Timestamp) -> Result<TransactWriteItem, String>,
+    ) -> Result<Option<RepeatedRequest>, CommitError> {
         let Some((inbox, database)) = &self.inbox else { return Ok(None) };
-        let probe = [request.probe(inbox, database.now()).map_err(CommitError::Invalid)?];
-        let sent = database.transact(&probe, Deadline::after(database.now(), self.commit_timeout));
-        let timeout = |elapsed| WriteError::Unavailable { code: "timeout".to_owned(), source: Box::new(elapsed) };
+        let actions = [action(request, inbox, database.now()).map_err(CommitError::Invalid)?];
+        let sent = database.transact(&actions, Deadline::after(database.now(), self.commit_timeout));
+        let unavailable = |code: &str, source| WriteError::Unavailable { code: code.to_owned(), source };
         let error = match tokio::time::timeout(self.commit_timeout, sent).await {
             Ok(Ok(())) => return Ok(None),
+            // Neither action commits the request, so nobody may take this for a doubt about its commit.
+            Ok(Err(WriteError::OutcomeUnknown { code, source })) => unavailable(&code, source),
             Ok(Err(error)) => error,
-            Err(elapsed) => timeout(elapsed),
+            Err(elapsed) => unavailable("timeout", elapsed.into()),
         };
         match error.reasons().first() {
             Some(reason) if reason.code == CancelCode::TransactionConflict => Err(CommitError::RequestInProgress),
-            Some(reason) if !reason.code.is_temporary() => Ok(self.recognise(request, reason)),
-            // This function cannot have committed the request either, so its refusal is the better answer.
-            _ if error.needs_a_change() => {
-                tracing::warn!(error = ?RedactedError(&error), "the inbox cannot be asked whether a request is repeated");
-                Ok(None)
-            }
+            Some(reason) if reason.item.as_ref().is_some_and(|row| row.contains_key(REFUSED_AT)) => Ok(None),
+            Some(reason) if reason.code == CancelCode::ConditionalCheckFailed => Ok(self.recognise(request, reason)),
+            // An earlier deployment can have committed the request, so a missing permission justifies no refusal either.
             _ => Err(CommitError::Unavailable(error)),
         }
     }

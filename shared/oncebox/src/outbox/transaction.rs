@@ -7,6 +7,7 @@ use crate::dynamodb::{Action, Actions, Write};
 use crate::effect::Outgoing;
 use crate::event::{Emit, Event};
 use crate::inbox::IdempotentRequest;
+use crate::telemetry::Mistake;
 
 /// Business writes and the events that announce them, of which [`Outbox::commit`](super::Outbox::commit) writes all or
 /// none.
@@ -30,6 +31,18 @@ impl Transaction {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.actions.is_empty() && self.outgoing.is_empty() && self.request.is_none()
+    }
+
+    /// Reports a key in a transaction that a closure has returned.
+    pub(crate) fn report_own_key(&self) {
+        if self.request.is_some() {
+            Mistake::KeyInClosure.report("the closure of a commit calls Transaction::idempotent");
+        }
+    }
+
+    /// Adds the key that the caller of a closure has.
+    pub(crate) fn with_key(self, request: IdempotentRequest) -> Self {
+        Self { request: Some(request), ..self }
     }
 
     /// Returns the response that is stored with the transaction.
@@ -80,8 +93,8 @@ impl Transaction {
     /// [`CommitError::AlreadyCommitted`](super::CommitError::AlreadyCommitted), which has the first response. The
     /// outbox needs an [inbox table](super::Outbox::inbox).
     ///
-    /// In [`Outbox::run`](super::Outbox::run), the key counts only if the closure returns this transaction. So refuse a request
-    /// with a condition, and not with an error of the closure.
+    /// This is for [`Outbox::commit`](super::Outbox::commit). A closure could refuse a repeat before it returns the key, so its
+    /// transaction is stopped. Pass the key to [`Outbox::run_idempotent`](super::Outbox::run_idempotent) instead.
     pub fn idempotent(mut self, request: IdempotentRequest) -> Self {
         self.has_second_key |= self.request.replace(request).is_some();
         self

@@ -126,10 +126,14 @@ mistakes! {
         "Until then, that part of the call has no effect.";
 
     // Requests of an API.
-    CookieStored = "cookie-stored", Alarm,
-        "Set the cookie outside of commit.run, so that the inbox does not keep it.";
-    RefusalStored = "refusal-stored", Warning,
-        "Return the refusal as an Err, which is not stored.";
+    CookieStored = "cookie-stored", Stop,
+        "Set the cookie after commit.run, as docs/how-to/producer-details.md#passwords-and-tokens shows.";
+    TokenStored = "token-stored", Stop,
+        "Add the secret to the response after the commit, as docs/how-to/producer-details.md#passwords-and-tokens shows. If the \
+         value is no secret, give it another name.";
+    KeyInClosure = "key-in-closure", Stop,
+        "Pass the key to outbox.run_idempotent, which recognises a repeat whatever the closure decides. In commit.run, remove \
+         it, and let the client send it as the Idempotency-Key.";
 
     // Wiring.
     SettingIgnored = "setting-ignored", Stop,

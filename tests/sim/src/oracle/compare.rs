@@ -97,7 +97,9 @@ fn commits(case: &Case, world: &World, observed: &Observed) -> Vec<Commit> {
         .tables
         .stream("inbox")
         .into_iter()
-        .map(|record| commit(record.new_image.unwrap(), record.written_at))
+        .map(|record| (record.new_image.unwrap(), record.written_at))
+        .filter(|(row, _)| !row.contains_key("oncebox_refused_at"))
+        .map(|(row, at)| commit(row, at))
         .collect()
 }
 

@@ -61,6 +61,11 @@ impl Peer {
         self.id.is_none() || self.scope.as_deref().is_some_and(is_shared)
     }
 
+    /// Returns whether AWS has verified the request's signature.
+    pub(super) fn has_signed(&self) -> bool {
+        self.scope.as_deref().is_some_and(|scope| scope.starts_with("iam:"))
+    }
+
     pub(super) fn claim(&self, name: &str) -> Option<&str> {
         self.claims.get(name).map(String::as_str)
     }

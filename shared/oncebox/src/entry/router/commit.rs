@@ -3,20 +3,21 @@ use std::time::Duration;
 
 use axum::body::to_bytes;
 use axum::extract::FromRequestParts;
-use axum::http::StatusCode;
-use axum::http::header::{RETRY_AFTER, SET_COOKIE};
+use axum::http::header::{ALLOW, AUTHORIZATION, RETRY_AFTER, SET_COOKIE};
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use jiff::Timestamp;
 
 use super::caller::Peer;
 use super::layer::{Exchange, RequestProgress, Writer};
-use super::problem::{ApiError, COMMIT_HAS_KEY};
+use super::problem::{ApiError, COMMIT_HAS_KEY, is_final};
 use super::size::{LATER_HEADERS, MAX_PAYLOAD, payload_bytes};
 use super::stored;
 use crate::effect::Reads;
 use crate::inbox::{IdempotentRequest, MAX_ROUTER_RESPONSE, RepeatedRequest, StoredResponse};
 use crate::outbox::{CommitError, NotDecided, Transaction};
+use crate::secrets::is_secret;
 use crate::sync::lock;
 use crate::telemetry::Mistake;
 
@@ -26,7 +27,8 @@ use crate::telemetry::Mistake;
 /// [`Outbox::router`](crate::outbox::Outbox::router).
 ///
 /// Make it the route's first argument. If an earlier extractor refuses a repeated request, the client still gets the
-/// first response, but that response bypasses your middleware.
+/// first response, but that response bypasses your middleware. It answers a HEAD request with status 405, because axum
+/// passes those to GET routes.
 ///
 /// # Examples
 /// ```
@@ -68,6 +70,9 @@ impl<S: Sync> FromRequestParts<S> for Commit {
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         let exchange = Exchange::of(parts)?;
         let writer = Arc::clone(exchange.api.writer()?);
+        if parts.method == Method::HEAD {
+            return Err(ApiError::response((StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET")])));
+        }
         if let Some(first) = lock(&exchange.first).take() {
             return Err(ApiError::response(first));
         }
@@ -83,7 +88,9 @@ impl Commit {
     ///
     /// If an item has changed that `decide` has read, a clone of `decide` runs again. It must therefore have no effect of its own.
     /// A request can commit once. Nothing is committed with a response of status 500, which is what axum makes
-    /// of an invalid header or body.
+    /// of an invalid header or body. With an empty transaction, status 408, 425, 429 and 5xx are not stored either.
+    ///
+    /// The response is stored in clear text. So a cookie, or a header or JSON field that is named like a secret, stops the commit.
     ///
     /// The size of the response is checked before the commit. A layer that compresses the response runs later, so the
     /// uncompressed size counts.
@@ -102,6 +109,7 @@ impl Commit {
         let prepare = async move |reads| {
             let (transaction, response) =
                 decide(reads).await.map(|(each, response)| (each, response.into_response()))?;
+            transaction.report_own_key();
             let has_writes = !transaction.is_empty();
             let (transaction, response) =
                 with_response(transaction, response, once, self.exchange.is_for_lambda).await?;
@@ -117,7 +125,10 @@ impl Commit {
             Ok(response) => Ok(response),
             Err(failure) => {
                 let unauthorized = lock(unauthorized).take();
-                self.first_response(failure, once, unauthorized).await
+                let result = self.first_response(failure, once, unauthorized).await;
+                // The route can try something else, which this refusal must not cancel.
+                *lock(&self.exchange.began) = self.now();
+                result
             }
         };
         *lock(&self.exchange.progress) =
@@ -151,8 +162,8 @@ impl Commit {
     ///
     /// API Gateway's HTTP API decodes the path before the router sees it. The other gateways do not.
     ///
-    /// If a request has a password, pass only its other fields. Otherwise, a role that reads the inbox can test guesses
-    /// against the stored hash. Keep tokens out of the stored response, which a repeat with any password gets.
+    /// A field that is named like a password is not compared either, so the repeat of such a request gets status 409. To replay it
+    /// instead, pass only its other fields, whose hash is stored. A repeat with any password then gets the first response.
     pub fn identified_by(self, content: impl Into<String>) -> Self {
         *lock(&self.exchange.identity) = Some(content.into());
         self
@@ -212,7 +223,8 @@ impl Commit {
         unauthorized: Option<(StoredResponse, bool)>,
     ) -> Result<Response, ApiError> {
         let is_login = matches!(&failure, NotDecided::Refused(error) if error.is_unauthorized());
-        let failure = self.writer.outbox.explain(failure, request.filter(|_| !is_login)).await;
+        let failure =
+            self.writer.outbox.explain(failure, request.filter(|_| !is_login), |error| is_final(error.status())).await;
         if let (NotDecided::Repeated(repeated), Some((own, has_writes))) = (&failure, unauthorized) {
             let keeps_refusal = match repeated {
                 // The first request can have been refused in the same way, and is then replayed.
@@ -226,6 +238,7 @@ impl Commit {
         }
         match failure {
             NotDecided::Repeated(RepeatedRequest::Same(first)) => Ok(stored::replay(first, &self.exchange.method)?),
+            NotDecided::Repeated(RepeatedRequest::OtherCredentials) => Err(ApiError::of_other_credentials()),
             NotDecided::Repeated(other) => Err(self.answer(other.into())),
             NotDecided::Commit(error) => Err(self.answer(error)),
             NotDecided::Refused(refusal) => Err(refusal),
@@ -234,8 +247,9 @@ impl Commit {
 
     fn answer(&self, error: CommitError) -> ApiError {
         let has_key = self.exchange.has_key();
-        let can_write_twice = matches!(error, CommitError::OutcomeUnknown { .. }) && !has_key;
         let default = COMMIT_HAS_KEY.sync_scope(has_key, || ApiError::of_commit(&error));
+        let can_write_twice =
+            (matches!(error, CommitError::OutcomeUnknown { .. }) && !has_key) || default.invites_second_write();
         let is_final = !matches!(error, CommitError::RequestInProgress | CommitError::Stopped(_))
             && !matches!(default.status(), 503 | 504);
         let is_lost = matches!(error, CommitError::RequestLost);
@@ -271,7 +285,11 @@ async fn with_response(
     let Some(request) = request else {
         return Ok((transaction, if is_for_lambda { checked_for_lambda(response).await? } else { response }));
     };
-    report_what_must_not_be_stored(&transaction, &response);
+    // The client is told to come back, and would get this response each time.
+    if transaction.is_empty() && !is_final(response.status().as_u16()) {
+        return Err(ApiError::response(response));
+    }
+    report_secrets(response.headers());
     let (parts, body) = response.into_parts();
     let body = to_bytes(body, MAX_ROUTER_RESPONSE).await.map_err(|error| {
         CommitError::Invalid(format!(
@@ -279,22 +297,23 @@ async fn with_response(
         ))
     })?;
     let request = request.clone().stored(stored::store(&parts, &body)?);
-    Ok((transaction.idempotent(request), Response::from_parts(parts, body.into())))
+    Ok((transaction.with_key(request), Response::from_parts(parts, body.into())))
 }
 
-fn report_what_must_not_be_stored(transaction: &Transaction, response: &Response) {
-    let status = response.status();
-    if transaction.is_empty() && (status.is_client_error() || status.is_server_error()) {
-        let status = status.as_u16();
-        Mistake::RefusalStored.report(format_args!("commit.run stores a response with status {status} and no write"));
-    }
+/// Reports the secrets in the headers of a response. The commit reports those in its body.
+fn report_secrets(headers: &HeaderMap) {
     // A cookie without a value only deletes another.
     let has_value = |cookie: &[u8]| {
         let pair = cookie.split(|byte| *byte == b';').next().unwrap_or_default();
         pair.splitn(2, |byte| *byte == b'=').nth(1).is_none_or(|value| !value.trim_ascii().is_empty())
     };
-    if response.headers().get_all(SET_COOKIE).iter().any(|cookie| has_value(cookie.as_bytes())) {
-        Mistake::CookieStored.report(format_args!("commit.run stores a response with the header Set-Cookie"));
+    if headers.get_all(SET_COOKIE).iter().any(|cookie| has_value(cookie.as_bytes())) {
+        Mistake::CookieStored.report(format_args!("the inbox would store a response with the header Set-Cookie"));
+    }
+    for (name, _) in
+        headers.iter().filter(|(name, value)| !value.is_empty() && (is_secret(name.as_str()) || *name == AUTHORIZATION))
+    {
+        Mistake::TokenStored.report(format_args!("the inbox would store a response with the header {name}"));
     }
 }
 

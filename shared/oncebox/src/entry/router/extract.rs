@@ -44,20 +44,11 @@ impl Caller {
     /// The new caller has no [claims](Self::claim), because those of the token could give it the privileges of another
     /// identity. Read the claims that you need before you call this.
     ///
-    /// # Repeated requests that are refused
+    /// Run your login before everything else that can refuse a request, and let it refuse with status 401 or 403. After any other
+    /// refusal, a repeated request gets its first response, if oncebox knows the user by then.
     ///
-    /// Run your login before everything else that can refuse a request. If an earlier check refuses a repeated
-    /// request, oncebox does not know the user yet, and cannot find the first response.
-    ///
-    /// If a repeated request fails your login, the client gets that refusal instead of the first response. oncebox
-    /// recognises a failed login only by its status:
-    /// * Status 401 counts for every caller.
-    /// * Status 403 counts for anonymous callers, API keys and IAM roles, if a layer, an extractor or the route
-    ///   returns it before `commit.run`.
-    ///
-    /// After any other refusal, the client gets the first response. Without this method, anyone who knows the key and
-    /// the request can therefore get that response. This happens if your login refuses with 400, 404 or a redirect,
-    /// or if an extractor refuses the request before your login has run.
+    /// Without this call, a response belongs to the tokens and cookies of its request. A repeat with a refreshed token, or with
+    /// the password of `Basic`, then gets status 409 and commits nothing.
     pub fn set(extensions: &mut Extensions, id: impl Into<String>) {
         let sender = Peer::named(id.into());
         if let Some(exchange) = extensions.get::<Arc<Exchange>>() {

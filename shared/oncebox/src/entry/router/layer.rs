@@ -12,19 +12,20 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use futures::{FutureExt, StreamExt, stream};
+use jiff::Timestamp;
 use lambda_http::request::RequestContext;
 
 use super::caller::Peer;
-use super::problem::{ApiError, Kind, USES_KEY};
+use super::problem::{ApiError, Kind, USES_KEY, is_final};
 use super::request::{KEY_HEADER, missing_key, parse_key};
 use super::sameness::Content;
-use super::stored;
 use super::target::RequestTarget;
+use super::{credentials, stored};
 use crate::dynamodb::Database;
 use crate::dynamodb::guard::{Run, read_log};
 use crate::effect::in_route;
 use crate::inbox::{IdempotentRequest, RepeatedRequest};
-use crate::outbox::{CommitError, Outbox};
+use crate::outbox::{CommitError, Outbox, unkeyed};
 use crate::sync::lock;
 
 /// Bytes of a body that is compared with that of a repeated request. Lambda accepts no larger event.
@@ -105,6 +106,10 @@ pub(super) struct Exchange {
     key: Option<String>,
     /// What a repeated request must have in common with this one, or `None` without a key or with too large a body.
     content: Option<Content<Bytes>>,
+    /// The headers of a request with a key, before a login can remove its credentials.
+    headers: HeaderMap,
+    /// When the request began to decide. If another attempt is refused after that, this one cannot commit.
+    pub(super) began: Mutex<Timestamp>,
     /// What the route compares instead of the content.
     pub(super) identity: Mutex<Option<String>>,
     pub(super) sender: Mutex<Peer>,
@@ -144,21 +149,18 @@ impl Exchange {
     pub(super) fn request(&self) -> Result<IdempotentRequest, ApiError> {
         let key = parse_key(self.key.as_deref().ok_or_else(missing_key)?)?;
         let (api, sender) = (&self.api.writer()?.name, lock(&self.sender));
-        match (&*lock(&self.identity), &self.content) {
-            (Some(identity), _) => Ok(IdempotentRequest::new(api, sender.scope()?, &key, identity)),
-            (None, Some(content)) => Ok(content.request(api, sender.scope()?, &key)),
-            (None, None) => Err(ApiError::of(
-                413,
-                Kind::InvalidBody,
-                "the body of a request with an Idempotency-Key can have 6 MiB",
-            )),
+        let mut request = match (&*lock(&self.identity), &self.content) {
+            (Some(identity), _) => IdempotentRequest::new(api, sender.scope()?, &key, identity),
+            (None, Some(content)) => content.request(api, sender.scope()?, &key),
+            (None, None) => {
+                let detail = "the body of a request with an Idempotency-Key can have 6 MiB";
+                return Err(ApiError::of(413, Kind::InvalidBody, detail));
+            }
+        };
+        if sender.can_be_shared() {
+            request = request.belonging_to(credentials::of(&self.headers, &key.to_string(), sender.has_signed()));
         }
-    }
-
-    /// Returns whether a response from before `Commit::run` is the refusal of a login, which a replay would bypass. For a caller
-    /// with an identity of its own, status 403 is a rule of the business, and the stored response is that caller's.
-    fn is_refused_by_login(&self, status: StatusCode) -> bool {
-        status == StatusCode::UNAUTHORIZED || (status == StatusCode::FORBIDDEN && lock(&self.sender).can_be_shared())
+        Ok(request.begun_at(*lock(&self.began)))
     }
 
     /// Returns whether a response that has not come from `Commit::run` can be the answer to a committed request.
@@ -168,16 +170,24 @@ impl Exchange {
             RequestProgress::Extracted => true,
             RequestProgress::Routed => !self.method.is_safe() && (status.is_client_error() || status.is_server_error()),
         };
-        is_open && self.has_key() && !self.is_refused_by_login(status)
+        // A replay would bypass the login, or a permission that the caller has lost.
+        is_open && self.has_key() && !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
     }
 
     /// Returns the first response, if the route has answered a committed request with `status` instead.
     async fn find_first(&self, status: StatusCode) -> Option<Response> {
         let request = self.can_be_repeated(status).then(|| self.request().ok())??;
-        let first = match self.api.writer().ok()?.outbox.find_request(&request).await {
+        let outbox = &self.api.writer().ok()?.outbox;
+        let found = if is_final(status.as_u16()) {
+            outbox.refuse_request(&request).await
+        } else {
+            outbox.find_request(&request).await
+        };
+        let first = match found {
             Ok(Some(RepeatedRequest::Same(first))) => stored::replay(first, &self.method).map_err(ApiError::from),
             Ok(Some(RepeatedRequest::Lost)) => Err(CommitError::RequestLost.into()),
-            Ok(_) => return None,
+            Ok(Some(RepeatedRequest::OtherCredentials)) => Err(ApiError::of_other_credentials()),
+            Ok(Some(RepeatedRequest::Different | RepeatedRequest::InProgress) | None) => return None,
             // The route may have committed without the key, and the answer to this error would invite a second write.
             Err(_) if status == StatusCode::GATEWAY_TIMEOUT => return None,
             Err(error) => Err(error.into()),
@@ -188,7 +198,7 @@ impl Exchange {
 
 async fn handle(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let uses_key = api.can_commit() && !request.method().is_safe() && request.headers().contains_key(KEY_HEADER);
-    let response = USES_KEY.scope(uses_key, respond(Arc::clone(&api), request, next));
+    let response = USES_KEY.scope(uses_key, unkeyed::watch(respond(Arc::clone(&api), request, next)));
     api.database.reporting(read_log::begin(in_route(response))).await
 }
 
@@ -204,10 +214,12 @@ async fn respond(api: Arc<Api>, request: Request, next: Next) -> Response {
         reads.begin();
     }
     let exchange = Arc::new(Exchange {
+        began: api.database.now().into(),
         api,
         method: parts.method.clone(),
         is_for_lambda: parts.extensions.get::<RequestTarget>().is_some()
             || parts.extensions.get::<RequestContext>().is_some(),
+        headers: if key.is_some() { parts.headers.clone() } else { HeaderMap::new() },
         key,
         content: whole.clone().map(|body| content(&parts, body)),
         identity: Mutex::default(),

@@ -5,14 +5,18 @@
 //! before it gets there, the layer looks for the first response. It then sends the request through the middleware again, and the
 //! extractor `Commit` answers with that response. `gateway` converts Lambda's events and responses.
 //!
+//! `sameness` decides whether a repeat is the same request, and `credentials` and `passwords` whether it may get the response.
+//!
 //! A router that only reads has the same layer without an outbox, and its extractor `Commit` fails.
 
 mod caller;
 mod commit;
+mod credentials;
 mod extract;
 mod gateway;
 mod layer;
 mod origin;
+mod passwords;
 mod problem;
 mod request;
 mod sameness;

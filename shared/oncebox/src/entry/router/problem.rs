@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::Error;
 use crate::dynamodb::{INVALID_KEY, StoreError, TOKEN_REFUSAL};
 use crate::effect::error::{self, Permanent};
-use crate::outbox::CommitError;
+use crate::outbox::{CommitError, unkeyed};
 use crate::telemetry::redacted_message;
 
 /// The answer to a request that is not committed, as `application/problem+json`.
@@ -18,6 +18,8 @@ use crate::telemetry::redacted_message;
 /// | [`CommitError::OutcomeUnknown`], which a client must not simply repeat | 504 |
 /// | Another [`CommitError`] | 409, 410, 422, 500 or 503 |
 /// | Any other | 500 |
+///
+/// If the request has or may have committed without a key, 504 replaces each of these answers that would invite a repeat.
 // It does not implement `Error`, because the conversion from any error would then overlap with the one from itself.
 #[derive(derive_more::Debug)]
 #[debug("ApiError({status})")]
@@ -43,6 +45,7 @@ pub(super) enum Kind {
     ConditionFailed,
     InProgress,
     KeyReused,
+    OtherCredentials,
     Lost,
     NotStorable,
     Failed,
@@ -63,6 +66,7 @@ impl Kind {
             Self::ConditionFailed => "urn:oncebox:condition-failed",
             Self::InProgress => "urn:oncebox:in-progress",
             Self::KeyReused => "urn:oncebox:idempotency-key-reused",
+            Self::OtherCredentials => "urn:oncebox:other-credentials",
             Self::Lost => "urn:oncebox:request-lost",
             Self::NotStorable => "urn:oncebox:not-storable",
             Self::Failed => "urn:oncebox:failed",
@@ -82,6 +86,13 @@ tokio::task_local! {
     /// Whether the library has put the request's key into the commit whose failure it is answering. It is unset for a route's own
     /// `Outbox::run` or `Outbox::commit`, which ignore the header.
     pub(super) static COMMIT_HAS_KEY: bool;
+}
+
+const OUTCOME_UNKNOWN: &str = "it is unknown whether the request was carried out; check that before you repeat it";
+
+/// Returns whether a client takes a response with this status as the end of its request, and not as a reason to repeat it.
+pub(super) fn is_final(status: u16) -> bool {
+    !matches!(status, 408 | 425 | 429 | 500..)
 }
 
 /// Returns what a client is told about a failure that is not its own.
@@ -146,9 +157,22 @@ impl ApiError {
             Ok(false) => ", and send future requests with an Idempotency-Key",
             Err(_) => "",
         };
-        let detail =
-            format!("it is unknown whether the request was carried out; check that before you repeat it{advice}");
-        Self::of(504, Kind::OutcomeUnknown, detail)
+        Self::of(504, Kind::OutcomeUnknown, format!("{OUTCOME_UNKNOWN}{advice}"))
+    }
+
+    /// Answers a repeat that cannot prove that the stored response is its own.
+    pub(super) fn of_other_credentials() -> Self {
+        let detail = "a request with this Idempotency-Key was accepted, but its credentials differ or cannot be compared; \
+                      your request may have been carried out, so check that before you use a new key";
+        let cause = "a repeated request has a password, or other tokens or cookies than the first one, so it does not get the \
+                     stored response. If your own code authenticates users, name them with Caller::set, as \
+                     docs/how-to/producer-details.md#your-own-login shows";
+        Self { cause: Some(cause.to_owned()), ..Self::of(409, Kind::OtherCredentials, detail) }
+    }
+
+    /// Returns whether this answer would tell the client to repeat a request that can then write twice.
+    pub(super) fn invites_second_write(&self) -> bool {
+        matches!(self.kind, Kind::Failed | Kind::Unavailable | Kind::InProgress) && unkeyed::may_have_committed()
     }
 
     pub(super) fn of_commit(error: &CommitError) -> Self {
@@ -210,12 +234,17 @@ impl<E: Into<Error>> From<E> for ApiError {
 impl axum::response::IntoResponse for ApiError {
     /// Logs the cause, which the client does not see.
     fn into_response(self) -> axum::response::Response {
-        let Self { status, kind, detail, cause, response } = self;
+        let Self { status, kind, detail, cause, response } = if self.invites_second_write() {
+            Self { cause: self.cause, ..Self::of(504, Kind::OutcomeUnknown, OUTCOME_UNKNOWN) }
+        } else {
+            self
+        };
         if let Some(response) = response {
             return response.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
         }
         match &cause {
             Some(error) if kind == Kind::InvalidValue => tracing::info!(status, error, "the request was refused"),
+            Some(error) if kind == Kind::OtherCredentials => tracing::warn!(status, error, "the request was refused"),
             Some(error) => tracing::error!(status, error, "the request failed"),
             None => {}
         }

@@ -8,15 +8,16 @@
 //! | multipart body | its parts | the boundary |
 //! | any other body | its bytes | |
 //!
-//! Both hashes are stored, so their forms must not change.
+//! Both hashes are stored, so their forms must not change. Neither depends on a [password](super::passwords).
 
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
+use super::passwords;
 use super::request::json_text;
 use super::target::RequestTarget;
-use crate::event::{json_hash, lenient};
-use crate::inbox::{IdempotencyKey, IdempotentRequest};
+use crate::event::{json_hash, lenient, sha256_hex};
+use crate::inbox::{IdempotencyKey, IdempotentRequest, RequestHashes};
 
 /// The parts of a request that are compared with those of the first request with its key.
 pub(super) struct Content<B> {
@@ -28,7 +29,34 @@ pub(super) struct Content<B> {
 
 impl<B: AsRef<[u8]>> Content<B> {
     pub(super) fn request(&self, api: &str, client: &str, key: &IdempotencyKey) -> IdempotentRequest {
-        IdempotentRequest::new(api, client, key, &self.as_sent()).with_exact_hash(self.exact_hash())
+        let Some(RequestHashes { content, exact }) = self.without_passwords().map(|rest| rest.hashes()) else {
+            return IdempotentRequest::of_hashes(api, client, key, self.hashes());
+        };
+        // Without a second round, version 0.1 would give the response to a request that simply has no password.
+        let hashes = RequestHashes { content: sha256_hex(&content), exact: exact.as_deref().map(sha256_hex) };
+        IdempotentRequest::of_hashes(api, client, key, hashes).with_password(self.hashes())
+    }
+
+    /// Returns `None` if the request has no password.
+    fn without_passwords(&self) -> Option<Content<Vec<u8>>> {
+        let whole = self.body.as_ref();
+        let is_form = self.content_type.to_ascii_lowercase().contains("x-www-form-urlencoded");
+        // Many clients send JSON with another content type.
+        let body = passwords::out_of_json(whole).or_else(|| match boundary(&self.content_type) {
+            Some(boundary) => passwords::out_of_multipart(whole, boundary),
+            None => passwords::out_of_form(is_form.then_some(whole)?),
+        });
+        let target = passwords::out_of_query(&self.target);
+        (body.is_some() || target.is_some()).then(|| Content {
+            method: self.method.clone(),
+            target: target.unwrap_or_else(|| self.target.clone()),
+            content_type: self.content_type.clone(),
+            body: body.unwrap_or_else(|| whole.to_vec()),
+        })
+    }
+
+    fn hashes(&self) -> RequestHashes {
+        RequestHashes { content: sha256_hex(&self.as_sent()), exact: Some(self.exact_hash()) }
     }
 
     /// Returns what `content_hash` is made of. It depends on the gateway, and loses repeated parameters and digits. Earlier

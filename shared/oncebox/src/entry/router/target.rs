@@ -94,7 +94,22 @@ fn route_path<'a>(event: &Value, path: &'a str) -> &'a str {
         let rest = path.strip_prefix('/')?.strip_prefix(stage)?;
         if rest.is_empty() { Some("/") } else { rest.starts_with('/').then_some(rest) }
     };
-    in_base_path(event, path).or_else(|| in_stage().filter(|_| is_from_http_api(event))).unwrap_or(path)
+    in_base_path(event, path).or_else(|| in_stage().filter(|_| sends_stage(event))).unwrap_or(path)
+}
+
+/// Returns whether the path begins with the stage. Anywhere else, a segment with the stage's name is the client's, and removing it
+/// would lead to a route whose authorizer has not run.
+fn sends_stage(event: &Value) -> bool {
+    let text = |pointer: &str| event.pointer(pointer).and_then(Value::as_str);
+    // In format 1.0, the context has the path that the client has called. Only at the API's own domain does that have the stage.
+    let is_as_called = |called| {
+        let decoded = |path| percent_decode_str(path).decode_utf8_lossy();
+        text("/path").is_some_and(|path| decoded(path) == decoded(called))
+    };
+    let has_own_domain = text("/requestContext/domainName").is_none_or(|domain| domain.contains(".execute-api."));
+    let is_format_2 = event.get("rawPath").is_some();
+    is_from_http_api(event)
+        && (is_format_2 || (has_own_domain && text("/requestContext/path").is_none_or(is_as_called)))
 }
 
 /// Returns the end of the path that the gateway has matched with its `resource`, if something comes before that.
