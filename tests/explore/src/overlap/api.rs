@@ -3,6 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 
 use axum::extract::Json;
+use axum::http::StatusCode;
 use axum::routing::post;
 use oncebox::config::Reader;
 use oncebox::dynamodb::Database;
@@ -17,18 +18,31 @@ use crate::world::{EFFECTS, INBOX};
 
 const NAME: &str = "cart-api";
 
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Api {
-    /// Whether the handler refuses a line that the cart has. Otherwise it would add the line again.
-    refuses: bool,
+/// The response to a request that has come too late.
+pub(super) const ENDED: &str = "the offer has ended";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Api {
+    /// Would add a line again that the cart has.
+    Puts,
+    RefusesRepeat,
+    /// Refuses every request of the second process, by something that no guard covers.
+    EndsOffer,
 }
 
 impl Api {
-    pub(super) const ALL: [Self; 2] = [Self { refuses: false }, Self { refuses: true }];
+    pub(super) const ALL: [Self; 2] = [Self::Puts, Self::RefusesRepeat];
 
     /// Sends a request for each event, one after the other. The event's name is its key and its body.
-    pub(super) async fn request(self, events: &[usize], database: Database, has_guards: bool) -> Vec<Answer> {
-        let invoke = self.start(database, has_guards).await;
+    pub(super) async fn request(
+        self,
+        process: usize,
+        events: &[usize],
+        database: Database,
+        has_guards: bool,
+    ) -> Vec<Answer> {
+        let api = if self == Self::EndsOffer && process != 1 { Self::Puts } else { self };
+        let invoke = api.start(database, has_guards).await;
         let mut answers = Vec::new();
         for &event in events {
             let request = HttpRequest::post("/lines", EVENTS[event]).key(EVENTS[event]);
@@ -69,7 +83,10 @@ impl Api {
     async fn add(self, reads: Reads, line: String) -> Result<(Transaction, String), ApiError> {
         let carts = Table::new(EFFECTS, ["id"]);
         let mut cart = reads.get_item(&carts, CART).await?.unwrap_or_else(|| Cart::new(CART, 0));
-        if self.refuses && cart.lines.contains(&line) {
+        if self == Self::EndsOffer {
+            return Err(ApiError::response((StatusCode::GONE, ENDED)));
+        }
+        if self == Self::RefusesRepeat && cart.lines.contains(&line) {
             return Err(ApiError::new(410, "the cart has this line"));
         }
         cart.lines.push(line);
@@ -79,7 +96,11 @@ impl Api {
 
 impl Display for Api {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let handler = if self.refuses { "refuses a repeat" } else { "reads and puts" };
+        let handler = match self {
+            Self::Puts => "reads and puts",
+            Self::RefusesRepeat => "refuses a repeat",
+            Self::EndsOffer => "ends its offer",
+        };
         write!(f, "a router that {handler}")
     }
 }

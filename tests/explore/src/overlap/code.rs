@@ -91,6 +91,7 @@ impl Scenario {
         // Two keys, two copies of one request, and a copy that can come after a later request.
         let requests: [[&[usize]; 2]; 3] = [[&[0], &[1]], [&[0], &[0]], [&[0, 1], &[0]]];
         let requests = requests.into_iter().flat_map(|batches| Api::ALL.map(|api| (batches, Handler::Api(api))));
+        let requests = requests.chain([([&[0][..], &[0]], Handler::Api(Api::EndsOffer))]);
         deliveries.chain(requests).map(|(batches, handler)| Self { batches, handler, has_guards }).collect()
     }
 
@@ -122,7 +123,7 @@ impl Scenario {
     /// Gives events to a new process. The processes 0 and 1 overlap, and a later one gets all events again.
     pub(super) async fn start(self, process: usize, events: Vec<usize>, database: Database) -> Vec<Answer> {
         if let Handler::Api(api) = self.handler {
-            return api.request(&events, database, self.has_guards).await;
+            return api.request(process, &events, database, self.has_guards).await;
         }
         let receives = if process < self.batches.len() { 1 } else { 2 };
         let acknowledged = self.deliver(&events, receives, database).await;

@@ -156,9 +156,11 @@ impl History {
             answers.extend(process.await.unwrap_or_default());
         }
         let committed = self.commits();
-        if answers.iter().any(|answer| !committed.contains(&answer.event)) {
+        let is_refusal = |answer: &Answer| answer.response.as_deref() == Some(api::ENDED);
+        if answers.iter().any(|answer| committed.contains(&answer.event) == is_refusal(answer)) {
             return Some(Breach::FalseVerdict);
         }
+        answers.retain(|answer| !is_refusal(answer));
         let events = BTreeSet::from_iter(scenario.batches.concat());
         let last_answers = scenario.start(self.processes.len(), Vec::from_iter(events.clone()), database).await;
         let is_answered = last_answers.len() == events.len();
@@ -187,6 +189,9 @@ impl History {
 
     fn commits(&self) -> Vec<usize> {
         let event = |key: &str| event_named(key.rsplit('#').next().unwrap());
-        self.store.stream(INBOX).iter().map(|record| event(string(&record.keys, "pk").unwrap())).collect()
+        let rows = self.store.stream(INBOX).into_iter().filter_map(|record| record.new_image);
+        rows.filter(|row| !row.contains_key("oncebox_refused_at"))
+            .map(|row| event(string(&row, "pk").unwrap()))
+            .collect()
     }
 }
