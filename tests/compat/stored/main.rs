@@ -12,11 +12,20 @@ mod since_24ee5f33;
 mod since_2a2cfa33;
 mod since_4df894d4;
 mod since_732a9cd;
+mod since_credentials;
 mod since_f67e256;
 
 use std::process::Command;
 
-scenarios!(since_f67e256, since_732a9cd, since_4df894d4, since_24ee5f33, since_133ab433, since_2a2cfa33);
+scenarios!(
+    since_f67e256,
+    since_732a9cd,
+    since_4df894d4,
+    since_24ee5f33,
+    since_133ab433,
+    since_2a2cfa33,
+    since_credentials
+);
 
 fn frozen<T: serde::de::DeserializeOwned>(name: &str) -> T {
     let file = format!("{}/compat/stored/frozen/{name}.json.gz", env!("CARGO_MANIFEST_DIR"));
