@@ -27,6 +27,7 @@ mod late_events;
 mod ledger;
 mod limits_of_guards;
 mod lists;
+mod login;
 mod money;
 mod opentelemetry;
 #[rustfmt::skip] // It has the default format, as in the reader's project.
