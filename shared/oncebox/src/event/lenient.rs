@@ -54,7 +54,7 @@ pub(crate) fn why_not_whole(text: &str) -> &'static str {
 pub(crate) fn why_not_time(text: &str) -> &'static str {
     if text.trim().parse::<f64>().is_ok() {
         "an epoch time must have 10, 13, 16 or 19 digits before its point, which tell its unit"
-    } else if text.contains('[') {
+    } else if has_zone_without_offset(text.trim()) && text.contains(':') {
         "a time with the name of a zone also needs its offset, as in 2027-01-15T08:00:00+01:00[Europe/Berlin]"
     } else {
         "it is not an RFC 3339 timestamp of a date that exists, such as 2027-01-15T08:00:00Z"
@@ -126,18 +126,28 @@ pub(crate) fn base64_text(text: &str) -> Option<String> {
 /// Reads an RFC 3339 timestamp, one without an offset as UTC, an epoch time, or another form that has one meaning.
 pub(crate) fn time(text: &str) -> Option<Timestamp> {
     let text = text.trim();
+    if has_zone_without_offset(text) {
+        return None;
+    }
     let utc = |time| Offset::UTC.to_timestamp(time).ok();
     text.parse()
         .ok()
         .or_else(|| epoch_time(text))
-        .or_else(|| utc(Some(without_utc(text)).filter(|text| !text.contains('['))?.parse().ok()?))
+        .or_else(|| utc(without_utc(text).parse().ok()?))
         .or_else(|| Timestamp::strptime("%F %T%.f %z", text).ok())
         // NServiceBus
         .or_else(|| utc(DateTime::strptime("%F %T:%f Z", text).ok()?))
         .or_else(|| rfc2822::DateTimeParser::new().parse_timestamp(text).ok())
 }
 
-/// A function has no rules of time zones, so UTC is the only one that a time can name instead of its offset.
+/// A function has no rules of time zones, so a time can name only UTC and the zones of RFC 2822 instead of its offset.
+fn has_zone_without_offset(time: &str) -> bool {
+    const KNOWN: [&str; 12] = ["Z", "UT", "UTC", "GMT", "EST", "EDT", "CST", "CDT", "MST", "MDT", "PST", "PDT"];
+    let last = time.rsplit_once(' ').map(|(_, word)| word).filter(|word| word.bytes().all(|c| c.is_ascii_alphabetic()));
+    last.is_some_and(|zone| !KNOWN.iter().any(|known| known.eq_ignore_ascii_case(zone)))
+        || (without_utc(time).contains('[') && time.parse::<Timestamp>().is_err())
+}
+
 fn without_utc(time: &str) -> &str {
     [" UTC", "[UTC]", "[Etc/UTC]"].iter().find_map(|zone| time.strip_suffix(zone)).unwrap_or(time)
 }

@@ -78,8 +78,10 @@ fn a_partners_event_is_stopped_until_its_source_is_named_which_can_keep_its_key(
 #[test]
 fn a_time_with_a_zone_and_without_an_offset_is_malformed() {
     let at = |time: &str| decoding([plain_decoder().time("/at")]).when(with(json!({ "at": time })));
-    at("2027-01-15T08:00:00[Europe/Berlin]")
-        .then_quarantined(oncebox::quarantine::Reason::Malformed, "also needs its offset");
+    for time in ["2027-01-15T08:00:00[Europe/Berlin]", "Fri, 15 Jan 2027 08:00:00 CET"] {
+        at(time).then_quarantined(oncebox::quarantine::Reason::Malformed, "also needs its offset");
+    }
+    at("Fri, 15 Jan 2027 02:00:00 EST").then_applied();
     for time in ["2027-01-15T08:00:00+01:00[Europe/Berlin]", "2027-01-15T07:00:00[UTC]", "2027-01-15T07:00:00"] {
         at(time).then_applied();
     }
