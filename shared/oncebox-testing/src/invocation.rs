@@ -98,7 +98,11 @@ impl History {
     }
 
     pub(crate) fn report(&self) -> String {
-        let mut lines = self.lines.borrow().clone();
+        let fold = |same: &[String]| match same {
+            [line] => line.clone(),
+            _ => format!("{} ({} times)", same[0], same.len()),
+        };
+        let mut lines: Vec<String> = self.lines.borrow().chunk_by(String::eq).map(fold).collect();
         if lines.len() > FIRST_LINES + LAST_LINES {
             let middle = FIRST_LINES..lines.len() - LAST_LINES;
             let gap = format!("          … {} more lines …", middle.len());

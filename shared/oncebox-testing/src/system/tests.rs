@@ -407,6 +407,22 @@ fn each_provider_gets_the_requests_to_its_url() {
 }
 
 #[test]
+fn the_history_folds_equal_lines() {
+    fn reminder(env: &Env) -> impl Function {
+        env.consumer("reminder", ()).on(async |_: Message<Placed>| -> Handled {
+            Ok(Effects::new().schedule("remind", Duration::from_hours(1), step(1)))
+        })
+    }
+    let report = failure(&given().system().function(reminder, ["Placed"]), |run| {
+        run.publish(&placed("o-1"));
+        run.wait(Duration::from_hours(2));
+        panic!("on purpose");
+    });
+    assert_has(&report, &["Query timers: ok (", " times)"]);
+    assert!(report.matches("Query timers").count() < 4, "{report}");
+}
+
+#[test]
 fn a_timer_that_is_due_while_messages_are_held_back_fires_afterwards_and_once() {
     fn reminders(env: &Env) -> impl Function {
         let set = async |_: Message<Placed>| -> Handled {
