@@ -41,14 +41,15 @@ pub(crate) fn run(facts: &Facts) -> Vec<Finding> {
     doctor.check_tables();
     doctor.check_shared_dead_letters();
     doctor.check_functions();
+    doctor.check_notifications(false);
     doctor.findings
 }
 
-/// Returns what keeps alarms from reaching a person, and the broken connections of consumers that have another source.
+/// Returns what may keep alarms from reaching a person, and the broken connections of consumers that have another source.
 pub(crate) fn warnings(facts: &Facts) -> Vec<Warning> {
     let mut doctor = Doctor { facts, findings: Vec::new() };
     doctor.check_connections(true);
-    doctor.check_notifications();
+    doctor.check_notifications(true);
     doctor
         .findings
         .into_iter()

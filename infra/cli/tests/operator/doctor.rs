@@ -28,7 +28,7 @@ async fn the_doctor_finds_only_planted_mistakes() {
     assert_eq!(findings(), [json!(null); 0]);
 
     let config = aws_config(&stack).await;
-    alarms_are_a_warning_until_they_reach_somebody(&tool, &config).await;
+    on_an_emulator_alarms_are_a_warning_until_they_reach_somebody(&tool, &config).await;
     a_filter_with_a_wrong_key_is_a_mistake(&tool, &aws_sdk_sns::Client::new(&config)).await;
     a_typo_in_a_filter_is_a_warning(&tool, &aws_sdk_sns::Client::new(&config)).await;
     for (kind, queue, attribute, value) in [
@@ -131,7 +131,10 @@ async fn a_subscribers_keys_are_checked_if_another_services_outbox_feeds_the_top
 }
 
 /// Leaves the topic of the alarms with a subscriber.
-async fn alarms_are_a_warning_until_they_reach_somebody(tool: &Tool<'_>, config: &aws_config::SdkConfig) {
+async fn on_an_emulator_alarms_are_a_warning_until_they_reach_somebody(
+    tool: &Tool<'_>,
+    config: &aws_config::SdkConfig,
+) {
     let assert_warning = |problem: &str| {
         let (status, report) = tool.json(&["doctor"]);
         let [warning] = &report["warnings"].as_array().unwrap()[..] else { panic!("{report}") };

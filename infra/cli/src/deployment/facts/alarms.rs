@@ -5,11 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use aws_sdk_cloudwatch::types::Dimension;
 use aws_sdk_sns::operation::get_topic_attributes::GetTopicAttributesError;
 
-use super::topics::confirmed_subscriptions;
+use super::topics::subscription_arns;
 use crate::aws::Aws;
 use crate::aws::address::Address;
 use crate::deployment::system::System;
 use crate::failure::Failure;
+
+/// The display name that the templates give to the topic of a stage whose alarms nobody is meant to get.
+const NO_SUBSCRIBER_NEEDED: &str = "no-subscriber-needed";
 
 /// A metric that an alarm watches, and the value of one of its dimensions.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +34,10 @@ pub(crate) enum AlarmTopic {
     /// CloudWatch cannot use `alias/aws/sns`.
     HasKeyOfAws,
     HasNoSubscriber,
+    /// A subscription waits for its confirmation.
+    IsUnconfirmed,
+    /// It has no subscription, and its deployment has chosen that.
+    NeedsNoSubscriber,
 }
 
 pub(super) async fn read(aws: &Aws) -> Result<BTreeSet<Alarm>, Failure> {
@@ -79,11 +86,37 @@ async fn topic(aws: &Aws, arn: &str) -> Result<AlarmTopic, Failure> {
         }
         Err(error) => return Err(Failure::of(format!("read the topic {arn}"))(error)),
     };
-    Ok(if attributes.get("KmsMasterKeyId").is_some_and(|key| key.ends_with("alias/aws/sns")) {
-        AlarmTopic::HasKeyOfAws
-    } else if confirmed_subscriptions(aws, arn).await? == 0 {
-        AlarmTopic::HasNoSubscriber
-    } else {
+    if attributes.get("KmsMasterKeyId").is_some_and(|key| key.ends_with("alias/aws/sns")) {
+        return Ok(AlarmTopic::HasKeyOfAws);
+    }
+    Ok(by_subscriptions(&subscription_arns(aws, arn).await?, attributes.get("DisplayName").map(String::as_str)))
+}
+
+fn by_subscriptions(arns: &[String], display_name: Option<&str>) -> AlarmTopic {
+    if arns.iter().any(|arn| arn.is_arn()) {
         AlarmTopic::Delivers
-    })
+    } else if arns.iter().any(|arn| arn == "PendingConfirmation") {
+        AlarmTopic::IsUnconfirmed
+    } else if display_name == Some(NO_SUBSCRIBER_NEEDED) {
+        AlarmTopic::NeedsNoSubscriber
+    } else {
+        AlarmTopic::HasNoSubscriber
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_has_no_subscriber_unless_one_is_confirmed_pending_or_not_needed() {
+        for (arn, display_name, expected) in [
+            ("arn:aws:sns:r:1:alarms:id", None, AlarmTopic::Delivers),
+            ("PendingConfirmation", None, AlarmTopic::IsUnconfirmed),
+            ("Deleted", Some("alarms"), AlarmTopic::HasNoSubscriber),
+            ("Deleted", Some("no-subscriber-needed"), AlarmTopic::NeedsNoSubscriber),
+        ] {
+            assert_eq!(by_subscriptions(&[arn.to_owned()], display_name), expected);
+        }
+    }
 }

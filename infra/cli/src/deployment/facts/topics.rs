@@ -45,14 +45,15 @@ async fn topic(aws: &Aws, arn: &str) -> Result<Topic, Failure> {
     let max_bytes = topic.attributes().and_then(|all| all.get("MaximumMessageSize")?.parse().ok());
     Ok(Topic {
         max_bytes: max_bytes.or(Some(DEFAULT_TOPIC_BYTES)),
-        subscribers: confirmed_subscriptions(aws, arn).await?,
+        subscribers: subscription_arns(aws, arn).await?.iter().filter(|one| one.is_arn()).count(),
     })
 }
 
-pub(super) async fn confirmed_subscriptions(aws: &Aws, topic: &str) -> Result<usize, Failure> {
+/// Only a confirmed subscription has an ARN. For another one, SNS gives a word such as `PendingConfirmation`.
+pub(super) async fn subscription_arns(aws: &Aws, topic: &str) -> Result<Vec<String>, Failure> {
     let listed = aws.sns.list_subscriptions_by_topic().topic_arn(topic).into_paginator().items().send();
     let listed = listed.try_collect().await.map_err(Failure::of(format!("read the topic {topic}")))?;
-    Ok(listed.iter().filter(|one| one.subscription_arn().is_some_and(|arn| arn.is_arn())).count())
+    Ok(listed.into_iter().filter_map(|one| one.subscription_arn).collect())
 }
 
 async fn bus(aws: &Aws, arn: &str) -> Result<Topic, Failure> {

@@ -22,11 +22,19 @@ fn a_producer_in_another_namespace_needs_its_own_alarm_on_mistakes() {
 }
 
 #[test]
-fn a_topic_that_reaches_nobody_is_one_warning_and_no_finding() {
-    for topic in [AlarmTopic::Missing, AlarmTopic::HasKeyOfAws, AlarmTopic::HasNoSubscriber] {
+fn a_topic_that_reaches_nobody_is_a_mistake_unless_it_is_chosen_unconfirmed_or_emulated() {
+    for (arn, topic, mistakes) in [
+        (ALARMS, AlarmTopic::Missing, 1),
+        (ALARMS, AlarmTopic::HasKeyOfAws, 1),
+        (ALARMS, AlarmTopic::HasNoSubscriber, 1),
+        (ALARMS, AlarmTopic::IsUnconfirmed, 0),
+        (ALARMS, AlarmTopic::NeedsNoSubscriber, 0),
+        ("arn:aws:sns:r:000000000000:alarms", AlarmTopic::HasNoSubscriber, 0),
+    ] {
         let mut facts = good();
-        facts.alarm_topics.insert(ALARMS.into(), topic);
-        assert_eq!((checks(&facts), run(&facts)), (vec!["alarm-topic"], vec![]), "{topic:?}");
+        facts.alarms = facts.alarms.into_iter().map(|alarm| Alarm { actions: vec![arn.into()], ..alarm }).collect();
+        facts.alarm_topics.insert(arn.into(), topic);
+        assert_eq!((checks(&facts), run(&facts).len()), (vec!["alarm-topic"], mistakes), "{arn} {topic:?}");
     }
 }
 
