@@ -1,5 +1,5 @@
-# A small system that keeps the order of events: outbox, relay, sweeper, FIFO topic, FIFO queue and one consumer. Deletion protection,
-# roles that name each resource and most alarms are left out here; infra/template.yaml has them.
+# A small system that keeps the order of events: outbox, relay, sweeper, FIFO topic, FIFO queue and one consumer.
+# Roles that name each resource and most alarms are left out here; infra/template.yaml has them.
 AWSTemplateFormatVersion: '2010-09-09'
 Transform: AWS::Serverless-2016-10-31
 Description: oncebox - events in order, through an SNS FIFO topic and an SQS FIFO queue.
@@ -13,6 +13,7 @@ Parameters:
     { Type: String, Default: none,
       Description: The role that redrives and replays messages. Only it can send to topic and queues besides the system. }
   AlarmTopicArn: { Type: String, Default: '', Description: The SNS topic that alarms notify. }
+  DeletionProtection: { Type: String, Default: 'true', AllowedValues: ['true', 'false'] }
 
 Conditions:
   HasAlarmTopic: !Not [!Equals [!Ref AlarmTopicArn, '']]
@@ -29,18 +30,20 @@ Globals:
 Resources:
   OutboxTable:
     Type: AWS::DynamoDB::Table
-    DeletionPolicy: RetainExceptOnCreate
+    DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     Properties:
+      DeletionProtectionEnabled: !Ref DeletionProtection
       BillingMode: PAY_PER_REQUEST
       AttributeDefinitions: [{ AttributeName: pk, AttributeType: S }, { AttributeName: sk, AttributeType: S }]
       KeySchema: [{ AttributeName: pk, KeyType: HASH }, { AttributeName: sk, KeyType: RANGE }]
       StreamSpecification: { StreamViewType: NEW_IMAGE }
   QuarantineTable:
     Type: AWS::DynamoDB::Table
-    DeletionPolicy: RetainExceptOnCreate
+    DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     Properties:
+      DeletionProtectionEnabled: !Ref DeletionProtection
       BillingMode: PAY_PER_REQUEST
       AttributeDefinitions:
         - { AttributeName: pk, AttributeType: S }
@@ -54,7 +57,7 @@ Resources:
           Projection: { ProjectionType: KEYS_ONLY }
   OrderStatusTable:
     Type: AWS::Serverless::SimpleTable
-    DeletionPolicy: RetainExceptOnCreate
+    DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     Properties: { PrimaryKey: { Name: order_id, Type: String } }
 

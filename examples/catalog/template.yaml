@@ -5,6 +5,18 @@ Parameters:
   SearchUrl: { Type: String, Default: 'http://127.0.0.1:18080' }
   Architecture: { Type: String, Default: arm64, AllowedValues: [arm64, x86_64] }
   OperatorRoleArn: { Type: String, Default: none, AllowedPattern: 'none|arn:[^:]+:iam::.+' }
+  AlarmEmail: { Type: String, Default: '', AllowedPattern: '|none|.+@.+' }
+  DeletionProtection: { Type: String, Default: 'true', AllowedValues: ['true', 'false'] }
+
+Rules:
+  AlarmsReachSomebody:
+    RuleCondition: !Not [!Equals [!Ref AWS::AccountId, '000000000000']]
+    Assertions:
+      - Assert: !Not [!Equals [!Ref AlarmEmail, '']]
+        AssertDescription: Set AlarmEmail to the mail address that gets the alarms, or to none.
+
+Conditions:
+  HasAlarmEmail: !Not [!Or [!Equals [!Ref AlarmEmail, ''], !Equals [!Ref AlarmEmail, none]]]
 
 Globals:
   Function:
@@ -134,18 +146,20 @@ Resources:
 
   ProductsTable:
     Type: AWS::DynamoDB::Table
-    DeletionPolicy: RetainExceptOnCreate
+    DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     Properties:
+      DeletionProtectionEnabled: !Ref DeletionProtection
       BillingMode: PAY_PER_REQUEST
       PointInTimeRecoverySpecification: { PointInTimeRecoveryEnabled: true }
       AttributeDefinitions: [{ AttributeName: sku, AttributeType: S }]
       KeySchema: [{ AttributeName: sku, KeyType: HASH }]
   ViewTable:
     Type: AWS::DynamoDB::Table
-    DeletionPolicy: RetainExceptOnCreate
+    DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     Properties:
+      DeletionProtectionEnabled: !Ref DeletionProtection
       BillingMode: PAY_PER_REQUEST
       PointInTimeRecoverySpecification: { PointInTimeRecoveryEnabled: true }
       AttributeDefinitions: [{ AttributeName: sku, AttributeType: S }, { AttributeName: category, AttributeType: S }]
@@ -156,15 +170,17 @@ Resources:
           Projection: { ProjectionType: ALL }
   CountsTable:
     Type: AWS::DynamoDB::Table
-    DeletionPolicy: RetainExceptOnCreate
+    DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     Properties:
+      DeletionProtectionEnabled: !Ref DeletionProtection
       BillingMode: PAY_PER_REQUEST
       PointInTimeRecoverySpecification: { PointInTimeRecoveryEnabled: true }
       AttributeDefinitions: [{ AttributeName: category, AttributeType: S }]
       KeySchema: [{ AttributeName: category, KeyType: HASH }]
 
-  Tables: { Type: AWS::Serverless::Application, Properties: { Location: oncebox/tables.yaml } }
+  Tables: { Type: AWS::Serverless::Application, Properties: {
+    Location: oncebox/tables.yaml, Parameters: { DeletionProtection: !Ref DeletionProtection } } }
   Outbox:
     Type: AWS::Serverless::Application
     Properties:
@@ -177,12 +193,18 @@ Resources:
         Stack: !Ref AWS::StackName
         AlarmTopic: !Ref AlarmTopic
         Senders: !Ref OperatorRoleArn
+        DeletionProtection: !Ref DeletionProtection
         Publishing: separate
         Timers: 'true'
   Publishing: { Type: AWS::Serverless::Application, DependsOn: [View, Search], Properties: {
     Location: oncebox/publishing.yaml, Parameters: { Publishers: !GetAtt Outbox.Outputs.Publishers } } }
-  AlarmTopic: { Type: AWS::SNS::Topic }
+  # With the second display name, `oncebox doctor` only warns if the topic has no subscription.
+  AlarmTopic: { Type: AWS::SNS::Topic, Properties: { DisplayName: !If [HasAlarmEmail, alarms, no-subscriber-needed] } }
+  AlarmSubscription:
+    Type: AWS::SNS::Subscription
+    Condition: HasAlarmEmail
+    Properties: { TopicArn: !Ref AlarmTopic, Protocol: email, Endpoint: !Ref AlarmEmail }
 
 Outputs:
   Url: { Value: !GetAtt ServerlessHttpApi.ApiEndpoint, Description: The address of both APIs. }
-  AlarmTopic: { Value: !Ref AlarmTopic, Description: Subscribe your mail address to this topic. }
+  AlarmTopic: { Value: !Ref AlarmTopic, Description: Further receivers of the alarms subscribe to it. }

@@ -6,6 +6,18 @@ Parameters:
   MailUrl: { Type: String, Default: 'http://127.0.0.1:18025' }
   Architecture: { Type: String, Default: arm64, AllowedValues: [arm64, x86_64] }
   OperatorRoleArn: { Type: String, Default: none, AllowedPattern: 'none|arn:[^:]+:iam::.+' }
+  AlarmEmail: { Type: String, Default: '', AllowedPattern: '|none|.+@.+' }
+  DeletionProtection: { Type: String, Default: 'true', AllowedValues: ['true', 'false'] }
+
+Rules:
+  AlarmsReachSomebody:
+    RuleCondition: !Not [!Equals [!Ref AWS::AccountId, '000000000000']]
+    Assertions:
+      - Assert: !Not [!Equals [!Ref AlarmEmail, '']]
+        AssertDescription: Set AlarmEmail to the mail address that gets the alarms, or to none.
+
+Conditions:
+  HasAlarmEmail: !Not [!Or [!Equals [!Ref AlarmEmail, ''], !Equals [!Ref AlarmEmail, none]]]
 
 Globals:
   Function:
@@ -112,14 +124,15 @@ Resources:
         Role: !Ref MailFunctionRole
         Shared: !GetAtt Outbox.Outputs.Shared
 
-  AccountsTable: { Type: AWS::Serverless::SimpleTable, DeletionPolicy: RetainExceptOnCreate, UpdateReplacePolicy: Retain, Properties: {
+  AccountsTable: { Type: AWS::Serverless::SimpleTable, DeletionPolicy: Retain, UpdateReplacePolicy: Retain, Properties: {
     PrimaryKey: { Name: account_id, Type: String }, PointInTimeRecoverySpecification: { PointInTimeRecoveryEnabled: true } } }
-  ConcertsTable: { Type: AWS::Serverless::SimpleTable, DeletionPolicy: RetainExceptOnCreate, UpdateReplacePolicy: Retain, Properties: {
+  ConcertsTable: { Type: AWS::Serverless::SimpleTable, DeletionPolicy: Retain, UpdateReplacePolicy: Retain, Properties: {
     PrimaryKey: { Name: concert_id, Type: String }, PointInTimeRecoverySpecification: { PointInTimeRecoveryEnabled: true } } }
-  ReservationsTable: { Type: AWS::Serverless::SimpleTable, DeletionPolicy: RetainExceptOnCreate, UpdateReplacePolicy: Retain, Properties: {
+  ReservationsTable: { Type: AWS::Serverless::SimpleTable, DeletionPolicy: Retain, UpdateReplacePolicy: Retain, Properties: {
     PrimaryKey: { Name: reservation_id, Type: String }, PointInTimeRecoverySpecification: { PointInTimeRecoveryEnabled: true } } }
 
-  Tables: { Type: AWS::Serverless::Application, Properties: { Location: oncebox/tables.yaml } }
+  Tables: { Type: AWS::Serverless::Application, Properties: {
+    Location: oncebox/tables.yaml, Parameters: { DeletionProtection: !Ref DeletionProtection } } }
   Outbox:
     Type: AWS::Serverless::Application
     Properties:
@@ -132,12 +145,18 @@ Resources:
         Stack: !Ref AWS::StackName
         AlarmTopic: !Ref AlarmTopic
         Senders: !Ref OperatorRoleArn
+        DeletionProtection: !Ref DeletionProtection
         Publishing: separate
         Timers: 'true'
   Publishing: { Type: AWS::Serverless::Application, DependsOn: [Inventory, Mail], Properties: {
     Location: oncebox/publishing.yaml, Parameters: { Publishers: !GetAtt Outbox.Outputs.Publishers } } }
-  AlarmTopic: { Type: AWS::SNS::Topic }
+  # With the second display name, `oncebox doctor` only warns if the topic has no subscription.
+  AlarmTopic: { Type: AWS::SNS::Topic, Properties: { DisplayName: !If [HasAlarmEmail, alarms, no-subscriber-needed] } }
+  AlarmSubscription:
+    Type: AWS::SNS::Subscription
+    Condition: HasAlarmEmail
+    Properties: { TopicArn: !Ref AlarmTopic, Protocol: email, Endpoint: !Ref AlarmEmail }
 
 Outputs:
   Url: { Value: !Sub '${ServerlessHttpApi.ApiEndpoint}/reservations', Description: Clients post their reservations here. }
-  AlarmTopic: { Value: !Ref AlarmTopic, Description: Subscribe your mail address to this topic. }
+  AlarmTopic: { Value: !Ref AlarmTopic, Description: Further receivers of the alarms subscribe to it. }

@@ -41,10 +41,15 @@ APPS = {
     "both": SHOP + LEDGER,
     "ledger": OWN_APP,
 }
+SIGNED_ON_AWS = {"Fn::If": ["IsEmulator", "NONE", "AWS_IAM"]}
 
 
 def of_type(template, kind):
     return [each["Properties"] for each in template["Resources"].values() if each["Type"] == f"AWS::{kind}"]
+
+
+def queue_topics(template):
+    return [each["TopicArn"] for each in of_type(template, "SNS::Subscription") if each["Protocol"] == "sqs"]
 
 
 class CdkSamples(unittest.TestCase):
@@ -92,20 +97,24 @@ class CdkSamples(unittest.TestCase):
         self.assert_built_for(template, "arm64", "lambda build --arm64 --release")
         function = template["Resources"][template["Outputs"]["ChargeOrderFunction"]["Value"]["Ref"]]
         self.assertIn("ACCOUNTS_TABLE", function["Properties"]["Environment"]["Variables"])
-        self.assertEqual([each["AuthType"] for each in of_type(template, "Lambda::Url")], ["AWS_IAM"])
+        self.assertEqual([each["AuthType"] for each in of_type(template, "Lambda::Url")], [SIGNED_ON_AWS])
         self.assertEqual(template["Outputs"]["Topic"]["Export"], {"Name": "shop-dev-topic"})
         statements = [one for each in of_type(template, "SNS::TopicPolicy") for one in each["PolicyDocument"]["Statement"]]
         [subscribers] = [each["Principal"] for each in statements if "sns:Subscribe" in each["Action"]]
         self.assertIn("111122223333", json.dumps(subscribers))
         self.assertEqual([each for each in statements if "Sid" not in each], [])
         events, alarms = (each.get("Properties", {}) for each in template["Resources"].values() if each["Type"] == "AWS::SNS::Topic")
-        self.assertEqual(("alias/aws/sns" in json.dumps(events["KmsMasterKeyId"]), alarms), (True, {}))
+        self.assertEqual(("alias/aws/sns" in json.dumps(events["KmsMasterKeyId"]), list(alarms)), (True, ["DisplayName"]))
         self.assertEqual(sum(each.get("Condition") == {"Bool": {"aws:SecureTransport": "false"}} for each in statements), 2)
 
     def test_on_an_emulator_the_app_is_a_debug_build_for_this_machine(self):
         template = self.synthesize("shop", "shop-dev", AWS_ENDPOINT_URL="http://127.0.0.1:1")
         self.assert_built_for(template, "x86_64" if platform.machine() == "x86_64" else "arm64", "build --bins --examples")
         self.assertEqual((self.project / "target/cdk/place-order/bootstrap").read_text(), "debug place-order\n")
+        # Deployed to AWS, this template has no public API either.
+        self.assertEqual([each["AuthType"] for each in of_type(template, "Lambda::Url")], [SIGNED_ON_AWS])
+        self.assertEqual(template["Conditions"]["IsEmulator"], {"Fn::Equals": [{"Ref": "AWS::AccountId"}, "000000000000"]})
+        self.assertNotIn("*", [each["Principal"] for each in of_type(template, "Lambda::Permission")])
         # This copy of the app has a kept inbox.
         settings = [each["Environment"]["Variables"] for each in of_type(template, "Lambda::Function")]
         self.assertEqual([each["INBOX_TABLE"] for each in settings if "INBOX_TABLE" in each], ["INBOX_NAME"] * 2)
@@ -128,8 +137,8 @@ class CdkSamples(unittest.TestCase):
         self.lint("ledger-dev")
         self.assertIn("shop-dev", self.output("manifest.json")["artifacts"]["ledger-dev"]["dependencies"])
         # The page warns that this reference does not follow a replaced topic.
-        self.assertEqual([list(each["TopicArn"]) for each in of_type(template, "SNS::Subscription")], [["Fn::GetStackOutput"]])
-        self.assertEqual([each["AuthType"] for each in of_type(template, "Lambda::Url")], ["AWS_IAM"])
+        self.assertEqual([list(each) for each in queue_topics(template)], [["Fn::GetStackOutput"]])
+        self.assertEqual([each["AuthType"] for each in of_type(template, "Lambda::Url")], [SIGNED_ON_AWS])
 
         api = {"Resources": {name: each for name, each in template["Resources"].items() if name.startswith("ShowBalance")}}
         [function], [policy] = of_type(api, "Lambda::Function"), of_type(api, "IAM::Policy")
@@ -140,4 +149,4 @@ class CdkSamples(unittest.TestCase):
     def test_a_service_in_another_app_subscribes_to_the_export(self):
         template = self.synthesize("ledger", "ledger-dev")
         self.lint("ledger-dev")
-        self.assertEqual([each["TopicArn"] for each in of_type(template, "SNS::Subscription")], [{"Fn::ImportValue": "shop-dev-topic"}])
+        self.assertEqual(queue_topics(template), [{"Fn::ImportValue": "shop-dev-topic"}])

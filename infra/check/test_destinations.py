@@ -54,9 +54,7 @@ class Destinations(unittest.TestCase):
         return folder / "template.yaml"
 
     def test_correct_routes_pass(self):
-        for publishing in ("separate", "here"):
-            found = check(self.starter("Publishing: separate", f"Publishing: {publishing}"), all_rules=publishing == "separate")
-            self.assertEqual(found, [], publishing)
+        self.assertEqual(check(self.starter(), all_rules=True), [])
 
     def test_the_steps_in_the_documentation_raise_the_limit_of_the_own_topic(self):
         page = (STARTER.parents[1] / "docs" / "how-to" / "large-jobs.md").read_text()

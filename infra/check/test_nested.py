@@ -53,7 +53,7 @@ class Nested(unittest.TestCase):
             (("template.yaml", "!Ref ChargeOrderFunctionRole", "!Ref PlaceOrderFunctionRole"), ("E9125", "ChargeOrder")),
             (("template.yaml", "!Ref ChargeOrderFunctionRole", "!Ref ChargeOrderFunction"), ("E9125", "ChargeOrder")),
             (("template.yaml", "!Ref ChargeOrderFunctionRole", "!GetAtt ChargeOrderFunctionRole.Arn"), ("E9125", "ChargeOrder")),
-            (("template.yaml", "  QuarantineTable:", "  KeepDays: 30\n        QuarantineTable:"), ("W9128", "ChargeOrderFunction")),
+            (("template.yaml", "KeepDays: 0", "KeepDays: 30"), ("W9128", "ChargeOrderFunction")),
             (("template.yaml", "n: !Ref ChargeOrderFunction", "n: !GetAtt ChargeOrderFunction.Arn"), ("E9125", "ChargeOrder")),
             (("template.yaml", "!GetAtt Outbox.Outputs.Topic", "!Ref AlarmTopic"), ("E9125", "ChargeOrder")),
             (("template.yaml", "Outbox.Outputs.Topic", "Outbox.Outputs.Routes"), ("E9125", "ChargeOrder")),
@@ -89,6 +89,9 @@ class Nested(unittest.TestCase):
             ("        Topic: !GetAtt Outbox.Outputs.Topic\n", "", "consumer.yaml needs the parameter Topic;"),
             ("!GetAtt Outbox.Outputs.Topic", "!Ref AWS::NoValue", "consumer.yaml needs the parameter Topic;"),
             ("oncebox/tables.yaml", "oncebox/tables.yaml\n      Parameters: { Stage: dev }", "no parameter Stage; use one of KmsKey"),
+            ("        KeepDays: 0\n", "", "outbox.yaml needs the parameter KeepDays;"),
+            ("        Publishing: separate\n", "", "outbox.yaml needs the parameter Publishing;"),
+            ("Publishing: separate", "Publishing: here", "Publishing of outbox.yaml must be separate"),
             ("EventTypes: OrderPlaced", "MaximumConcurrency: 1", "MaximumConcurrency of consumer.yaml must be at least 2"),
             ("EventTypes: OrderPlaced", "MaximumConcurrency: '1001'", "must be at most 1000"),
             ("EventTypes: OrderPlaced", "VisibilityTimeout: 30s", "must be a number"),
@@ -194,7 +197,7 @@ class Nested(unittest.TestCase):
     def test_kept_rows_are_found_behind_a_topic_of_another_stack(self):
         topic = "arn:aws:sns:eu-central-1:123456789012:orders"
         file = self.starter("oncebox/outbox.yaml", '["OWN_TOPIC"]', f'["{topic}"]')
-        text = file.read_text().replace("  QuarantineTable:", "  KeepDays: 30\n        QuarantineTable:")
+        text = file.read_text().replace("KeepDays: 0", "KeepDays: 30")
         for subscribed, expected in ((topic, ["W9128"]), (f"{topic}-2", [])):
             file.write_text(text.replace("!GetAtt Outbox.Outputs.Topic", subscribed))
             self.assertEqual([rule for rule, _, _ in check(file) if rule != "I9120"], expected)

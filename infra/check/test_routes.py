@@ -55,7 +55,7 @@ class Order(unittest.TestCase):
         ):
             self.assertNotIn("W9131", [rule for rule, _, _ in check(file)], file)
             system = system_of(file)
-            needed = {name for name, _ in system.of("AWS::SNS::Subscription")}
+            needed = {name for name, each in system.of("AWS::SNS::Subscription") if each["Protocol"] == "sqs"}
             self.assertEqual(len(needed), count, file)
             for name in waiting:
                 awaited = waits_for(system, name)
@@ -76,7 +76,7 @@ class Order(unittest.TestCase):
 
     def test_both_halves_of_separate_publishing_are_needed(self) -> None:
         for change, expected in (
-            (("Publishing: separate", "Publishing: here"), "W9131"),
+            (("Publishing: separate", "Publishing: here"), "E9127"),
             (("Publishers: !GetAtt Outbox.Outputs.Publishers", "Publishers: a, b, c"), "E9125"),
         ):
             self.assertIn((expected, "Outbox"), [each[:2] for each in check(starter(self, change))])

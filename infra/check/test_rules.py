@@ -475,7 +475,7 @@ class Rules(unittest.TestCase):
     def test_tables_of_the_fifo_system_outlive_the_stack(self):
         self.read("fifo.yaml")
         tables = [each for each in self.template["Resources"].values() if each["Type"].endswith("Table")]
-        self.assertEqual({each.get("DeletionPolicy") for each in tables}, {"RetainExceptOnCreate"})
+        self.assertEqual({each.get("DeletionPolicy") for each in tables}, {"Retain"})
 
     def test_two_stacks_of_an_account_have_no_name_in_common(self):
         chosen = [f"{kind}Name" for kind in ("Alarm", "Dashboard", "Function", "LogGroup", "Queue", "Role", "Table", "Topic")]

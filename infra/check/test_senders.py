@@ -85,7 +85,7 @@ class Fifo(unittest.TestCase):
         file = starter(self, FIFO)
         self.assertEqual(check(file, all_rules=True), [])
         system = system_of(file)
-        [(_, subscription)] = system.of("AWS::SNS::Subscription")
+        [subscription] = (each for _, each in system.of("AWS::SNS::Subscription") if each["Protocol"] == "sqs")
         self.assertTrue(system.is_fifo(subscription["TopicArn"]) and system.is_fifo(subscription["Endpoint"]))
         self.assertIn("Outbox/FifoTopic", plain(system.settings("Outbox/OutboxRelayFunction")["ROUTES"]))
         self.assertEqual([queue for _, queue, _ in system.queues()], ["ChargeOrder/Queue", "ChargeOrder/FifoQueue"])
@@ -106,10 +106,6 @@ class Fifo(unittest.TestCase):
     def test_the_switch_can_be_a_parameter(self):
         parameter = ("\nParameters:\n", "\nParameters:\n  Ordered: { Type: String, Default: 'true' }\n")
         self.assertEqual(check(starter(self, parameter, ("Fifo: 'false'", "Fifo: !Ref Ordered")), all_rules=True), [])
-
-    def test_a_new_topic_must_wait_for_its_subscriptions(self):
-        found = check(starter(self, FIFO, ("Publishing: separate", "Publishing: here")))
-        self.assertEqual([(rule, "Fifo needs Publishing: separate" in message) for rule, _, message in found], [("E9127", True)])
 
 
 class Senders(unittest.TestCase):

@@ -133,14 +133,18 @@ class Project(unittest.TestCase):
             self.assertNotIn("hunter2", str(raised.exception))
             Overrides([f'OperatorRoleName="Basic {token}"']).check(Template.read(self.file))
 
-    def test_make_lint_fails_for_an_error_but_not_for_a_warning(self):
+    def test_make_lint_fails_for_an_error_and_for_a_warning_about_lost_events(self):
         runner = f'exec {shlex.join(COMMAND)} "$@"'
         self.edit("Parameters:\n", "Parameters:\n  Secret: { Type: String, NoEcho: true }\n")
-        self.edit("    DependsOn: Publishing\n", "")
-        done = self.make(runner, "lint")
-        self.assertEqual(done.returncode, 0, done.stderr)
-        self.assertIn("W9131", done.stdout)
-        self.edit("Timeout: 5", "Timeout: 50")
-        done = self.make(runner, "lint")
-        self.assertNotEqual(done.returncode, 0)
-        self.assertRegex(done.stdout, r"template.yaml:\d+: E9105")
+        right = self.file.read_text()
+        for old, new, rule, passes in (
+            ("NAMESPACE: !Ref AWS::StackName", "NAMESPACE: shop", "W9124", True),
+            ("Timeout: 5", "Timeout: 50", "E9105", False),
+            ("        QUARANTINE_TABLE: !GetAtt Tables.Outputs.QuarantineTable\n", "", "W9122", False),
+            ("    DependsOn: Publishing\n", "", "W9131", False),
+            ("KeepDays: 7", """KeepDays: 7\n        Routes: '{"*": [{"to": "OWN_TOPIC", "max_bytes": 1048576}]}'""", "W9132", False),
+        ):
+            with self.subTest(rule):
+                self.file.write_text(right.replace(old, new))
+                done = self.make(runner, "lint")
+                self.assertEqual((set(re.findall(r"template.yaml:\d+: (\w+)", done.stdout)), done.returncode == 0), ({rule}, passes))

@@ -13,8 +13,23 @@ Parameters:
     AllowedPattern: 'none|arn:[^:]+:iam::.+'
     ConstraintDescription: must be none or the ARN that aws iam get-role prints, not the name of a role or the ARN of a session
   OperatorRoleName: { Type: String, Default: '', Description: The name of the same role. The stack then gives it the permissions. }
+  AlarmEmail:
+    Type: String
+    Default: ''
+    Description: The mail address that gets the alarms, or none. Only an emulator needs no value.
+    AllowedPattern: '|none|.+@.+'
+    ConstraintDescription: must be a mail address, or none
+  DeletionProtection: { Type: String, Default: 'true', AllowedValues: ['true', 'false'] }
+
+Rules:
+  AlarmsReachSomebody:
+    RuleCondition: !Not [!Equals [!Ref AWS::AccountId, '000000000000']]
+    Assertions:
+      - Assert: !Not [!Equals [!Ref AlarmEmail, '']]
+        AssertDescription: Set AlarmEmail to the mail address that gets the alarms, or to none.
 
 Conditions:
+  HasAlarmEmail: !Not [!Or [!Equals [!Ref AlarmEmail, ''], !Equals [!Ref AlarmEmail, none]]]
   IsEmulator: !Equals [!Ref AWS::AccountId, '000000000000']
 
 Globals:
@@ -96,9 +111,10 @@ Resources:
   # ---------------------------------------------------------------- your tables
   OrdersTable:
     Type: AWS::DynamoDB::Table
-    DeletionPolicy: RetainExceptOnCreate
+    DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     Properties:
+      DeletionProtectionEnabled: !Ref DeletionProtection
       BillingMode: PAY_PER_REQUEST
       PointInTimeRecoverySpecification: { PointInTimeRecoveryEnabled: true }
       AttributeDefinitions: [{ AttributeName: order_id, AttributeType: S }, { AttributeName: account_id, AttributeType: S }]
@@ -109,9 +125,10 @@ Resources:
           Projection: { ProjectionType: ALL }
   AccountsTable:
     Type: AWS::DynamoDB::Table
-    DeletionPolicy: RetainExceptOnCreate
+    DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     Properties:
+      DeletionProtectionEnabled: !Ref DeletionProtection
       BillingMode: PAY_PER_REQUEST
       PointInTimeRecoverySpecification: { PointInTimeRecoveryEnabled: true }
       AttributeDefinitions: [{ AttributeName: account_id, AttributeType: S }]
@@ -122,7 +139,7 @@ Resources:
     Type: AWS::Serverless::Application
     Properties:
       Location: oncebox/tables.yaml
-      Parameters: { OperatorRole: !Ref OperatorRoleName }
+      Parameters: { OperatorRole: !Ref OperatorRoleName, DeletionProtection: !Ref DeletionProtection }
   Outbox:
     Type: AWS::Serverless::Application
     Properties:
@@ -135,6 +152,7 @@ Resources:
         AlarmTopic: !Ref AlarmTopic
         Senders: !Ref OperatorRoleArn
         OperatorRole: !Ref OperatorRoleName
+        DeletionProtection: !Ref DeletionProtection
         Publishing: separate
         # Replays and restores can send only the events that are kept. A million events of 1 KB cost about 1.35 USD more.
         KeepDays: 7
@@ -148,10 +166,15 @@ Resources:
       Location: oncebox/publishing.yaml
       Parameters:
         Publishers: !GetAtt Outbox.Outputs.Publishers
-  AlarmTopic: { Type: AWS::SNS::Topic }
+  # With the second display name, `oncebox doctor` only warns if the topic has no subscription.
+  AlarmTopic: { Type: AWS::SNS::Topic, Properties: { DisplayName: !If [HasAlarmEmail, alarms, no-subscriber-needed] } }
+  AlarmSubscription:
+    Type: AWS::SNS::Subscription
+    Condition: HasAlarmEmail
+    Properties: { TopicArn: !Ref AlarmTopic, Protocol: email, Endpoint: !Ref AlarmEmail }
 
 Outputs:
   Url: { Value: !GetAtt PlaceOrderUrl.FunctionUrl, Description: The API. Sign your requests with IAM. }
   Topic: { Value: !GetAtt Outbox.Outputs.Topic, Export: { Name: !Sub '${AWS::StackName}-topic' }, Description: Other services subscribe to it. }
-  AlarmTopic: { Value: !Ref AlarmTopic, Description: Subscribe your mail address to this topic. }
+  AlarmTopic: { Value: !Ref AlarmTopic, Description: Further receivers of the alarms subscribe to it. }
   ChargeOrderFunction: { Value: !Ref ChargeOrderFunction, Description: The name that cargo lambda deploy needs. }

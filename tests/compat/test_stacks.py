@@ -26,6 +26,22 @@ FIXED = {
     "AWS::SNS::Subscription": ("TopicArn", "Protocol", "Endpoint"),
 }
 STARTER = Path("templates", "starter")
+PUBLISHING = """
+  Publishing:
+    Type: AWS::Serverless::Application
+    DependsOn: [ChargeOrder]
+    Properties: { Location: oncebox/publishing.yaml, Parameters: { Publishers: !GetAtt Outbox.Outputs.Publishers } }
+"""
+
+
+def with_required_parameters(text):
+    """Takes the changelog's steps for the parameters of outbox.yaml."""
+    outbox = "oncebox/outbox.yaml\n      Parameters:\n"
+    if "KeepDays:" not in text:
+        text = text.replace(outbox, f"{outbox}        KeepDays: 0\n")
+    if "Publishing: separate" not in text:
+        text = text.replace(outbox, f"{outbox}        Publishing: separate\n").replace("\nResources:\n", f"\nResources:{PUBLISHING}")
+    return text
 
 
 class Stacks(unittest.TestCase):
@@ -39,6 +55,7 @@ class Stacks(unittest.TestCase):
         folder = Path(tempfile.mkdtemp(dir=self.folder))
         shutil.copytree(applications / STARTER / "oncebox", folder / "oncebox")
         text = (parent / STARTER / "template.yaml").read_text()
+        text = with_required_parameters(text) if applications == ROOT else text
         (folder / "template.yaml").write_text(text.replace("Timers: 'false'", "Timers: 'true'") if timers else text)
         return folder / "template.yaml"
 

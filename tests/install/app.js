@@ -3,7 +3,7 @@ const { App, Duration, Stack } = require('aws-cdk-lib');
 const { AttributeType, Table } = require('aws-cdk-lib/aws-dynamodb');
 const lambda = require('aws-cdk-lib/aws-lambda');
 const { Topic } = require('aws-cdk-lib/aws-sns');
-const { Consumer, Outbox } = require('oncebox-cdk');
+const { Consumer, createAlarmTopic, Outbox } = require('oncebox-cdk');
 
 const stack = new Stack(new App(), 'shop');
 const architecture = process.arch === 'arm64' ? lambda.Architecture.ARM_64 : lambda.Architecture.X86_64;
@@ -13,10 +13,14 @@ const table = (id, name) => new Table(stack, id, { partitionKey: { name, type: A
 const orders = table('Orders', 'order_id');
 const accounts = table('Accounts', 'account_id');
 const topic = new Topic(stack, 'Events');
+const alarmTopic = createAlarmTopic(stack, 'Alarms');
 const outbox = new Outbox(stack, 'Outbox', {
   relay: code('outbox-relay'),
   sweeper: code('outbox-sweeper'),
   routes: { Order: [topic] },
+  keepDays: 7,
+  senders: [],
+  alarmTopic,
   functionOptions: { architecture },
 });
 
@@ -34,6 +38,8 @@ const consumer = new Consumer(stack, 'ChargeOrder', {
   name: 'charge-order',
   code: code('charge-order'),
   topic,
+  senders: [],
+  alarmTopic,
   functionOptions: { architecture, environment: { ACCOUNTS_TABLE: accounts.tableName } },
 });
 consumer.grantEffects(accounts);

@@ -193,7 +193,7 @@ class WaysIn(Step):
         build, deploy = for_this_machine(documented(DEPLOY, "sam build", "shop-dev")).split("\n", 1)
         project.run(build)
         for stage in stages:
-            project.run(deploy.replace("shop-dev", stage))
+            project.export(email="ann@example.com").run(deploy.replace("shop-dev", stage))
         return project, aws, [stack.names(aws, stage) for stage in stages]
 
     def test_sam_deploy_runs_two_stages_side_by_side(self):

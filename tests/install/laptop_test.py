@@ -113,7 +113,7 @@ class MakeDev(unittest.TestCase):
 
     def move_to_http_api(self, page):
         edit(self.template, r"  PlaceOrderUrl:\n(    .*\n)+", "")
-        edit(self.template, r"Conditions:\n  IsEmulator: .*\n", "")
+        edit(self.template, r"  IsEmulator: .*\n", "")
         self.template.write_text(yaml.serialize(merge(yaml.compose(self.template.read_text()), yaml.compose(http_api(page)))))
 
     def assert_bursts_are_charged_once(self):

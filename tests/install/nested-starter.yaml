@@ -1,4 +1,5 @@
-# The starter's template of version 0.1.0, which passes each parameter alone. Tests give it the current nested applications.
+# The starter's template of version 0.1.0, which passes each parameter alone. Tests give it the current nested applications,
+# so it has the parameters and permissions that those require.
 AWSTemplateFormatVersion: '2010-09-09'
 Transform: AWS::Serverless-2016-10-31
 Description: A producer with an outbox, and a consumer that applies every event exactly once.
@@ -110,6 +111,14 @@ Resources:
         Stack: !Ref AWS::StackName
         AlarmTopic: !Ref AlarmTopic
         Senders: !Ref OperatorRoleArn
+        KeepDays: 0
+        Publishing: separate
+  Publishing:
+    Type: AWS::Serverless::Application
+    Properties:
+      Location: oncebox/publishing.yaml
+      Parameters:
+        Publishers: !GetAtt Outbox.Outputs.Publishers
   AlarmTopic: { Type: AWS::SNS::Topic }
 
 Outputs:

@@ -15,4 +15,5 @@ function code(name: string): lambda.Code {
 
 const app = new App();
 Validations.of(app).addPlugins(new AwsSolutionsChecks(app));
-new OrderSystem(app, 'oncebox', code);
+// These are the choices of the demo. For real orders, name a topic, and keep events.
+new OrderSystem(app, 'oncebox', code, { alarmTopic: 'none', keepDays: 0 });

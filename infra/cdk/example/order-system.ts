@@ -25,18 +25,17 @@ import {
 
 export interface OrderSystemProps extends StackProps {
   /** The topic that alarms notify. */
-  readonly alarmTopic?: sns.ITopic;
+  readonly alarmTopic: sns.ITopic | 'none';
   /** How many days published events are kept for replays. */
-  readonly keepDays?: number;
+  readonly keepDays: number;
 }
 
 /** The order system of infra/template.yaml. `code` returns the package of a function. */
 export class OrderSystem extends Stack {
-  constructor(scope: Construct, id: string, code: (name: string) => lambda.Code, props: OrderSystemProps = {}) {
+  constructor(scope: Construct, id: string, code: (name: string) => lambda.Code, props: OrderSystemProps) {
     super(scope, id, props);
 
-    const { alarmTopic, keepDays = 0 } = props;
-    const alarms = alarmTopic && { alarmTopic };
+    const { alarmTopic, keepDays } = props;
     const orders = this.table('OrdersTable', 'order_id');
     const orderStatus = this.table('OrderStatusTable', 'order_id');
     const accounts = this.table('AccountsTable', 'account_id');
@@ -57,7 +56,7 @@ export class OrderSystem extends Stack {
       senders,
       keepDays,
       timers: true,
-      ...alarms,
+      alarmTopic,
     });
 
     const { quarantineTable } = outbox;
@@ -72,7 +71,7 @@ export class OrderSystem extends Stack {
           functionName: `${this.stackName}-${name}`,
           environment: { ...(keepDays && { REPLAY_WINDOW_DAYS: `${keepDays}` }), ...environment },
         },
-        ...alarms,
+        alarmTopic,
         ...props,
       });
 

@@ -5,9 +5,21 @@ import { Annotations, Stack, Token } from 'aws-cdk-lib';
 import * as dynamodb from 'aws-cdk-lib/aws-dynamodb';
 import type { Construct } from 'constructs';
 
-/** With an error, the system does not work. A warning has an id, by which an app can acknowledge it, and can be about another construct. */
+/** With an error, the system does not work, or loses events. A warning has an id, by which an app can acknowledge it, and can be about another construct. */
 export type Problem = { error: string } | { warning: string; id: string; about?: Construct };
 type Settings = Record<string, string>;
+
+/** Refuses props that lack a setting without a safe default. An app in JavaScript has no compiler that would. */
+export function requireProps<Props>(scope: Construct, props: Props, ...names: (keyof Props & keyof typeof REQUIRED)[]): void {
+  const missing = names.filter((name) => props[name] === undefined).map((name) => `set ${name} to ${REQUIRED[name]}`);
+  if (missing.length) throw new Error(`${scope.node.path}: ${missing.join('; ')}`);
+}
+
+const REQUIRED = {
+  keepDays: 'the days for which published events are kept for replays, or to 0',
+  senders: "the ARNs of the roles that can send events besides outboxes and operators, or to 'anyone'",
+  alarmTopic: "the topic that alarms notify, or to 'none'",
+};
 
 /** Reports the problems when the app is synthesized. */
 export function checkLater(scope: Construct, problems: () => Iterable<Problem>): void {
@@ -76,7 +88,7 @@ export function* tableProblems(table: dynamodb.ITable | undefined, needs: TableN
   }
   const ttl = list(resource.timeToLiveSpecification).find((each) => each.enabled)?.attributeName;
   if (needs.ttl === false && ttl) {
-    yield { id: 'unexpectedTtl', warning: `${name} has a TTL, so rows that need a person can disappear; remove it` };
+    yield { error: `${name} has a TTL, so rows that need a person can disappear; remove it` };
   } else if (needs.ttl && needs.ttl !== ttl && !Token.isUnresolved(needs.ttl)) {
     // A table has one TTL attribute, so another one would end the expiry of the user's own items.
     const warning =

@@ -10,7 +10,7 @@ import * as sqs from 'aws-cdk-lib/aws-sqs';
 import { Construct, type IConstruct } from 'constructs';
 
 import { blindAlarmProblems } from './blind';
-import { checkLater, inboxWindowProblems, type Problem, QUARANTINE, queueSettingProblems, tableProblems } from './checks';
+import { checkLater, inboxWindowProblems, type Problem, QUARANTINE, queueSettingProblems, requireProps, tableProblems } from './checks';
 import { planFunction } from './consumer-function';
 import {
   allow,
@@ -19,7 +19,6 @@ import {
   createDeadLetterAlarm,
   createDeliveryAlarm,
   createRuleAlarm,
-  denyOthers,
   type FunctionSettings,
   IN_TRANSACTION,
   keepAfterSwitch,
@@ -31,7 +30,7 @@ import {
 } from './function';
 import { watchMistakes } from './mistakes';
 import type { Outbox } from './outbox';
-import { admit, operatorGrantee, senderArn, withOwnRoles } from './senders';
+import { admit, Senders } from './senders';
 import { createInboxTable, createPendingCallsTable, createQuarantineTable, requireKeys } from './tables';
 
 /** The same as `oncebox::operations::DEFAULT_RETRY_HOURS`. */
@@ -125,12 +124,13 @@ export interface ConsumerProps {
   readonly deadLetterQueue?: sqs.IQueue;
 
   /**
-   * The ARNs of the roles that can send to the queue and its dead-letter queue, such as the role that redrives messages. AWS
-   * services such as SNS can send too, and everybody else is denied. If an outbox has a route to the queue, set `senders` there
-   * instead, because its relay would be denied. If the queue is in another stack, the sending roles of this stack get fixed names.
-   * @default - every role whose own policies allow it
+   * The ARNs of the roles that can send to the queue and its dead-letter queue, such as that of a webhook. AWS services such as SNS, the
+   * outboxes of this app that have a route to the queue, and the roles of `grantOperate` can send too. Everybody else is denied. If the
+   * queue is in another stack than a sending role, that role gets a fixed name.
+   *
+   * With `'anyone'`, the consumer denies nobody, so every role whose own policies allow sending can forge an event.
    */
-  readonly senders?: string[];
+  readonly senders: string[] | 'anyone';
 
   /**
    * The ARNs of the EventBridge rules that can send to the queue and its dead-letter queue, which cannot be FIFO. An alarm watches each
@@ -205,9 +205,9 @@ export interface ConsumerProps {
 
   /**
    * The topic that alarms notify. If it is encrypted, it needs a key of your own, because CloudWatch cannot use `alias/aws/sns`.
-   * @default - alarms notify nobody, which is a warning
+   * With `'none'`, alarms notify nobody, which is a warning.
    */
-  readonly alarmTopic?: sns.ITopic;
+  readonly alarmTopic: sns.ITopic | 'none';
 
   /**
    * Further settings of the function, such as its environment variables, architecture or VPC. Code in another language than Rust needs
@@ -260,11 +260,13 @@ export class Consumer extends Construct {
   readonly _sources: (string | undefined)[];
   private readonly pendingCalls: dynamodb.ITable | undefined;
   private readonly messages: lambda.EventSourceMapping;
-  private readonly senders: string[];
+  private readonly senders: Senders;
+  private readonly alarmTopic: sns.ITopic | undefined;
 
   constructor(scope: Construct, id: string, props: ConsumerProps) {
     super(scope, id);
-    this.senders = props.senders ?? [];
+    requireProps(this, props, 'senders', 'alarmTopic');
+    this.alarmTopic = props.alarmTopic === 'none' ? undefined : props.alarmTopic;
     this.name = props.name;
     if (!/^[^#*?$]{1,255}$/.test(this.name)) {
       this.fail(`the name ${JSON.stringify(this.name)} must have 1 to 255 characters other than # * ? $`);
@@ -295,9 +297,7 @@ export class Consumer extends Construct {
     }
 
     this.admitServices(props);
-    for (const queue of props.senders ? [this.queue, this.deadLetterQueue] : []) {
-      if (queue) denyOthers(queue, withOwnRoles(this, this.senders).map((sender) => senderArn(sender, queue)));
-    }
+    this.senders = new Senders(this, [this.queue, ...(this.deadLetterQueue ? [this.deadLetterQueue] : [])], props.senders);
 
     this.inboxTable = props.inboxTable === false ? undefined : (props.inboxTable ?? createInboxTable(this, 'InboxTable'));
     this.quarantineTable = props.quarantineTable ?? createQuarantineTable(this, 'QuarantineTable');
@@ -349,12 +349,12 @@ export class Consumer extends Construct {
 
   /**
    * Allows a role to pause and invoke the consumer, and to redrive, discard and resolve its messages. It also needs the read policy of
-   * docs/cli.md#credentials-and-permissions, and to be one of the `senders`, if there are any.
-   * A role of another stack gets its permissions in that stack, which is a circular dependency if this stack also refers to that one.
-   * List the role in `senders` to keep its permissions in this stack.
+   * docs/cli.md#credentials-and-permissions. A role joins a list of `senders`. If you pass a policy, list its role there yourself.
+   * With a list, this stack refers to the role's stack and keeps the permissions. With `'anyone'`, the role's stack refers to this one.
+   * If that is a circular dependency, pass a policy.
    */
   grantOperate(operator: iam.IGrantable): void {
-    const to = operatorGrantee(this, operator, this.senders);
+    const to = this.senders.addOperator(operator);
     allow(to, ['lambda:UpdateEventSourceMapping'], [this.messages.eventSourceMappingArn]);
     // For dry runs.
     allow(to, ['lambda:InvokeFunction'], [this.function.functionArn]);
@@ -565,8 +565,8 @@ export class Consumer extends Construct {
   }
 
   private createAlarms(props: ConsumerProps): void {
-    const { alarmTopic: topic, eventTypes, filterPolicy } = props;
-    const { queue, deadLetterQueue, name } = this;
+    const { eventTypes, filterPolicy } = props;
+    const { queue, deadLetterQueue, name, alarmTopic: topic } = this;
     watchMistakes(this.function, topic);
     const delay = queue.metricApproximateAgeOfOldestMessage();
     // The age of a message can include the queue's delay, which is at most 15 minutes.
@@ -602,7 +602,8 @@ export class Consumer extends Construct {
   }
 
   /** A key that the sender cannot use blocks the queue and its dead-letter queue, so no other alarm notices it. */
-  private watchDeliveries({ alarmTopic, topic, eventBus }: ConsumerProps): void {
+  private watchDeliveries({ topic, eventBus }: ConsumerProps): void {
+    const { alarmTopic } = this;
     if (topic) createDeliveryAlarm(this, 'DeliveryAlarm', alarmTopic, topic.topicName);
     const rule = this.node.tryFindChild('Rule');
     if (!eventBus || !(rule instanceof events.Rule)) return;
@@ -612,7 +613,8 @@ export class Consumer extends Construct {
     createRuleAlarm(this, 'RuleAlarm', alarmTopic, RuleName, isDefault ? undefined : eventBus.eventBusName);
   }
 
-  private watchSenders({ alarmTopic, senderRules = [], senderTopics = [] }: ConsumerProps): void {
+  private watchSenders({ senderRules = [], senderTopics = [] }: ConsumerProps): void {
+    const { alarmTopic } = this;
     for (const [index, arn] of senderRules.entries()) {
       // An ARN that only the deployment knows does not tell whether it names a bus.
       const [, bus, rule] = /:rule\/(?:(.+)\/)?([^/]+)$/.exec(arn) ?? [];

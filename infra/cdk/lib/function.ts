@@ -99,27 +99,6 @@ export function rowsOf(prefix: string): iam.Conditions {
   return { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': [`${prefix}#*`] } };
 }
 
-/**
- * Denies sending to everybody but AWS services and the roles in `senders`, even if their own policies allow it. A forged event would be
- * applied like any other. The policy of a topic or queue of another app stays as it is.
- */
-export function denyOthers(to: sns.ITopic | sqs.IQueue, senders: string[]): void {
-  const [action, resource] = 'topicArn' in to ? ['sns:Publish', to.topicArn] : ['sqs:SendMessage', to.queueArn];
-  to.addToResourcePolicy(
-    new iam.PolicyStatement({
-      effect: iam.Effect.DENY,
-      principals: [new iam.StarPrincipal()],
-      actions: [action],
-      resources: [resource],
-      conditions: {
-        ...(senders.length && { StringNotEquals: { 'aws:PrincipalArn': senders } }),
-        // A topic sends as an AWS service, which has no principal ARN.
-        ...('queueArn' in to && { BoolIfExists: { 'aws:PrincipalIsAWSService': 'false' } }),
-      },
-    }),
-  );
-}
-
 /** Creates an alarm for a value above `threshold`, which notifies `topic`. */
 export function createAlarm(
   scope: Construct,

@@ -1,3 +1,4 @@
+export { createAlarmTopic } from './alarm-topic';
 export { Consumer, type ConsumerProps, type Operation } from './consumer';
 export { createDashboard } from './dashboard';
 export { createFunction, type FunctionSettings } from './function';

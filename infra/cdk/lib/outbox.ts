@@ -1,4 +1,4 @@
-import { Annotations, AspectPriority, Aspects, Duration, Lazy, Names, Stack, Token, Tokenization, Validations } from 'aws-cdk-lib';
+import { Annotations, AspectPriority, Aspects, Duration, Names, Stack, Token, Tokenization, Validations } from 'aws-cdk-lib';
 import { TreatMissingData } from 'aws-cdk-lib/aws-cloudwatch';
 import * as dynamodb from 'aws-cdk-lib/aws-dynamodb';
 import * as events from 'aws-cdk-lib/aws-events';
@@ -10,7 +10,7 @@ import * as sqs from 'aws-cdk-lib/aws-sqs';
 import { Construct, type IConstruct } from 'constructs';
 
 import { blindAlarmProblems } from './blind';
-import { checkLater, type Problem, QUARANTINE, replayWindowProblems, tableProblems } from './checks';
+import { checkLater, type Problem, QUARANTINE, replayWindowProblems, requireProps, tableProblems } from './checks';
 import { Consumer } from './consumer';
 import { Dependencies } from './dependencies';
 import {
@@ -21,7 +21,6 @@ import {
   createDeliveryAlarm,
   createFunction,
   createInvalidAttributesAlarm,
-  denyOthers,
   IN_TRANSACTION,
   keepAfterSwitch,
   ownMetric,
@@ -30,7 +29,7 @@ import {
   settingsOf,
 } from './function';
 import { watchMistakes } from './mistakes';
-import { operatorGrantee, senderArn, withOwnRoles } from './senders';
+import { Senders } from './senders';
 import { subscriptionsOf } from './subscriptions';
 import { createOutboxTable, createQuarantineTable, createTimersTable, requireKeys } from './tables';
 
@@ -88,10 +87,9 @@ export interface OutboxProps {
 
   /**
    * How many days published events are kept for replays. Above 9 days, consumers need `REPLAY_WINDOW_DAYS` and a larger
-   * `INBOX_WINDOW_DAYS`.
-   * @default 0
+   * `INBOX_WINDOW_DAYS`. With 0, a lost event can be neither found nor sent again.
    */
-  readonly keepDays?: number;
+  readonly keepDays: number;
 
   /**
    * Whether every function that can write events can also schedule them. This adds a table, and the function `{name}-timers`, which
@@ -101,19 +99,20 @@ export interface OutboxProps {
   readonly timers?: boolean;
 
   /**
-   * The ARNs of the roles that can send to the topics and queues of the routes besides the outboxes of this stack, such as the role that
-   * replays events. The policies of these topics and queues then deny sending to all other roles and users. AWS services such as SNS can
+   * The ARNs of the roles that can send to the topics and queues of the routes, besides the outboxes of this app and the roles of
+   * `grantOperate`. The policies of these topics and queues deny sending to all other roles and users. AWS services such as SNS can
    * still send to the queues. If a destination is in another stack, the sending roles of this stack get fixed names. An imported topic or
    * queue keeps its policy, so this restricts nothing there.
-   * @default - every role whose own policies allow it
+   *
+   * With `'anyone'`, the outbox denies nobody, so every role whose own policies allow sending can forge an event.
    */
-  readonly senders?: string[];
+  readonly senders: string[] | 'anyone';
 
   /**
    * The topic that alarms notify. If it is encrypted, it needs a key of your own, because CloudWatch cannot use `alias/aws/sns`.
-   * @default - alarms notify nobody, which is a warning
+   * With `'none'`, alarms notify nobody, which is a warning.
    */
-  readonly alarmTopic?: sns.ITopic;
+  readonly alarmTopic: sns.ITopic | 'none';
 
   /**
    * Further settings of its functions, such as their architecture or VPC.
@@ -179,13 +178,13 @@ export class Outbox extends Construct {
   private readonly publishers: lambda.Function[] = [];
   /** The functions that write events. */
   private readonly producers: lambda.Function[] = [];
-  private readonly senders: string[];
+  private readonly senders: Senders;
   private readonly alarmTopic: sns.ITopic | undefined;
 
   constructor(scope: Construct, id: string, props: OutboxProps) {
     super(scope, id);
-    this.senders = props.senders ?? [];
-    this.alarmTopic = props.alarmTopic;
+    requireProps(this, props, 'keepDays', 'senders', 'alarmTopic');
+    this.alarmTopic = props.alarmTopic === 'none' ? undefined : props.alarmTopic;
     this.routes = props.routes;
     this.checkRoutes();
     this.checkRouteSettings();
@@ -218,19 +217,20 @@ export class Outbox extends Construct {
       allowTable(created, ['PutItem', 'UpdateItem'], quarantineTable, rowsOf(functionName));
       const quarantined = ownMetric(created, 'relay', created.functionName, 'Quarantined', 'Sum');
       const rejected = 'A destination rejected an event, which needs a person. Run: oncebox quarantine list';
-      createAlarm(this, `${id}QuarantineAlarm`, props.alarmTopic, quarantined, 0, rejected);
+      createAlarm(this, `${id}QuarantineAlarm`, this.alarmTopic, quarantined, 0, rejected);
       return created;
     };
     this.relay = publisher('Relay', props.relay, `${name}-relay`);
     this.sweeper = publisher('Sweeper', props.sweeper, `${name}-sweeper`);
-    this.failures = this.readStream(stream, props.alarmTopic);
+    this.failures = this.readStream(stream, this.alarmTopic);
     this.sweepEveryMinute(!!keepDays);
-    this.createAlarms(props.alarmTopic);
+    this.createAlarms(this.alarmTopic);
     if (props.timers) {
       this.timersTable = createTimersTable(this, 'TimersTable');
       this.timers = this.fireTimers(this.timersTable, `${name}-timers`, props);
     }
-    if (props.senders) this.denyOtherSenders();
+    const withPolicies = this.destinations().filter((each) => !('eventBusArn' in each)) as (sns.ITopic | sqs.IQueue)[];
+    this.senders = new Senders(this, withPolicies, props.senders, () => this.publishers.flatMap(({ role }) => role ?? []));
     this.waitForSubscriptions();
     checkLater(this, () => this.problems());
   }
@@ -277,12 +277,12 @@ export class Outbox extends Construct {
 
   /**
    * Allows a role to replay and erase events, to fire and cancel timers, and to publish or discard events in quarantine. It also needs
-   * the read policy of docs/cli.md#credentials-and-permissions, and to be one of the `senders`, if there are any.
-   * A role of another stack gets its permissions in that stack, which is a circular dependency if this stack also refers to that one.
-   * List the role in `senders` to keep its permissions in this stack.
+   * the read policy of docs/cli.md#credentials-and-permissions. A role joins a list of `senders`. If you pass a policy, list its role there yourself.
+   * With a list, this stack refers to the role's stack and keeps the permissions. With `'anyone'`, the role's stack refers to this one.
+   * If that is a circular dependency, pass a policy.
    */
   grantOperate(operator: iam.IGrantable): void {
-    const to = operatorGrantee(this, operator, this.senders);
+    const to = this.senders.addOperator(operator);
     this.allowSending(to);
     allowTable(to, REPAIR, this.quarantineTable);
     allow(to, ['dynamodb:DeleteItem'], [this.table.tableArn]);
@@ -305,7 +305,7 @@ export class Outbox extends Construct {
     yield* tableProblems(this.quarantineTable, QUARANTINE);
     const resolved = (value?: string) => JSON.stringify(Stack.of(this).resolve(value));
     for (const name of ['OUTBOX_KEEP_DAYS', 'ROUTES'].filter((each) => resolved(relay[each]) !== resolved(sweeper[each]))) {
-      yield { id: name, warning: `relay and sweeper have different ${name}, so they treat an event differently; use keepDays and routes` };
+      yield { error: `relay and sweeper have different ${name}, so they treat an event differently; use keepDays and routes` };
     }
     const all = this.node.root.node.findAll();
     for (const each of all.filter((one) => one instanceof Consumer)) {
@@ -317,7 +317,7 @@ export class Outbox extends Construct {
     const other = all.find((each) => each instanceof Outbox && each !== this && this.sharesEventsWith(each));
     if (other) {
       const loss = 'and the first relay that publishes an event deletes its row; give each event one relay';
-      yield { id: 'sharedEvents', warning: `${other.node.path} has the same table and routes for the same events, ${loss}` };
+      yield { error: `${other.node.path} has the same table and routes for the same events, ${loss}` };
     }
   }
 
@@ -345,7 +345,7 @@ export class Outbox extends Construct {
   }
 
   /** A number that only the deployment knows looks negative, and counts as one that keeps rows. */
-  private checkKeepDays(days = 0): string | undefined {
+  private checkKeepDays(days: number): string | undefined {
     if (!Token.isUnresolved(days) && !(Number.isInteger(days) && days >= 0)) {
       this.fail(`keepDays is ${days}, but must be a whole number of days, or 0 to delete published rows`);
     }
@@ -461,29 +461,6 @@ export class Outbox extends Construct {
     Aspects.of(this).add({ visit }, { priority: AspectPriority.READONLY });
   }
 
-  private denyOtherSenders(): void {
-    for (const each of this.destinations()) {
-      if ('eventBusArn' in each) continue;
-      let arns: string[] = [];
-      denyOthers(each, Lazy.uncachedList({ produce: () => arns }));
-      // An aspect runs after all producers have been added, and while it can still name their roles.
-      Aspects.of(this).add({
-        visit: (node) => {
-          if (node === this) arns = this.senderArns(each);
-        },
-      });
-    }
-  }
-
-  /** Includes the other outboxes of the stack with this destination, which could otherwise publish nothing. */
-  private senderArns(to: Destination): string[] {
-    const stack = Stack.of(this);
-    const outboxes = stack.node.findAll().filter((each) => each instanceof Outbox);
-    const sharing = outboxes.filter((each) => Stack.of(each) === stack && each.destinations().includes(to));
-    const publishers = sharing.flatMap((each) => each.publishers).flatMap(({ role }) => role ?? []);
-    return [...publishers, ...withOwnRoles(this, this.senders)].map((sender) => senderArn(sender, to));
-  }
-
   private readStream(stream: string, alarmTopic?: sns.ITopic): sqs.Queue {
     const failures = new sqs.Queue(this, 'RelayFailures', {
       retentionPeriod: Duration.days(14),
@@ -563,7 +540,7 @@ export class Outbox extends Construct {
     const lateness = ownMetric(created, 'relay', created.functionName, 'TimerLateSeconds', 'Maximum');
     const late = 'A timer is more than 5 minutes late, or the function that fires timers does not run. Run: oncebox timers list';
     // Every run states the lateness, so a missing one means that there was no run.
-    createAlarm(this, 'TimersAlarm', props.alarmTopic, lateness, 300, late, { treatMissingData: TreatMissingData.BREACHING });
+    createAlarm(this, 'TimersAlarm', this.alarmTopic, lateness, 300, late, { treatMissingData: TreatMissingData.BREACHING });
     return created;
   }
 

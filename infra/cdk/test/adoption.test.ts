@@ -53,7 +53,7 @@ class Payments extends Stack {
 
     if (reader === 'event source') credits.addEventSource(new SqsEventSource(queue, { reportBatchItemFailures: true }));
     if (reader === 'Consumer') {
-      new Consumer(this, 'Credits', { name: 'credits', function: credits, queue, inboxTable: app, quarantineTable, alarmTopic });
+      new Consumer(this, 'Credits', { name: 'credits', function: credits, queue, inboxTable: app, quarantineTable, alarmTopic, senders: 'anyone' });
     }
   }
 }

@@ -12,9 +12,10 @@ import * as sns from 'aws-cdk-lib/aws-sns';
 import * as sqs from 'aws-cdk-lib/aws-sqs';
 
 import { Consumer, type ConsumerProps, createQuarantineTable, Outbox } from '../lib';
+import { OPEN, OPEN_OUTBOX } from './choices';
 
 function billing(stack: Stack, props: Partial<ConsumerProps> = {}, id = 'Billing'): Consumer {
-  return new Consumer(stack, id, { name: 'billing', code: lambda.Code.fromCfnParameters(), ...props });
+  return new Consumer(stack, id, { ...OPEN, name: 'billing', code: lambda.Code.fromCfnParameters(), ...props });
 }
 
 function queue(
@@ -112,7 +113,7 @@ test('an operator can read what is encrypted with a key of your own', () => {
   const topic = new sns.Topic(stack, 'Topic');
   const code = lambda.Code.fromCfnParameters();
   billing(stack, { inboxTable: encrypted('Inbox') }).grantOperate(operator);
-  new Outbox(stack, 'Outbox', { relay: code, sweeper: code, routes: { '*': [topic] }, table: encrypted('Events', text('sk')) })
+  new Outbox(stack, 'Outbox', { ...OPEN_OUTBOX, relay: code, sweeper: code, routes: { '*': [topic] }, table: encrypted('Events', text('sk')) })
     .grantOperate(operator);
   const [policy] = Object.values(Template.fromStack(stack).findResources('AWS::IAM::ManagedPolicy'));
   const statements: { Action: string; Resource: unknown }[] = policy?.Properties.PolicyDocument.Statement;
@@ -232,7 +233,8 @@ test('only AWS services and the named roles can send to the queues', () => {
   const denied = policies.map(({ Properties }) => Properties.PolicyDocument.Statement[1].Condition);
   const BoolIfExists = { 'aws:PrincipalIsAWSService': 'false' };
   const operator = { StringNotEquals: { 'aws:PrincipalArn': ['arn:aws:iam::123456789012:role/operator'] }, BoolIfExists };
-  deepEqual(denied, [operator, operator, { BoolIfExists }, { BoolIfExists }]);
+  const nobody = { StringNotEquals: { 'aws:PrincipalArn': ['none'] }, BoolIfExists };
+  deepEqual(denied, [operator, operator, nobody, nobody]);
 });
 
 const mistakes: [string, (stack: Stack) => Partial<ConsumerProps>, RegExp][] = [

@@ -13,14 +13,15 @@ import * as sns from 'aws-cdk-lib/aws-sns';
 import * as sqs from 'aws-cdk-lib/aws-sqs';
 
 import { Consumer, type ConsumerProps, createDashboard, Outbox } from '../lib';
+import { OPEN, OPEN_OUTBOX } from './choices';
 
-type Shared = Pick<ConsumerProps, 'topic' | 'senders' | 'alarmTopic' | 'functionOptions'>;
+type Shared = Partial<Pick<ConsumerProps, 'topic' | 'senders' | 'alarmTopic' | 'functionOptions'>>;
 
 function shop(stack: Stack, { topic = new sns.Topic(stack, 'Topic'), ...shared }: Shared = {}) {
   const code = lambda.Code.fromCfnParameters();
   return {
-    outbox: new Outbox(stack, 'Outbox', { relay: code, sweeper: code, routes: { Order: [topic] }, ...shared }),
-    billing: new Consumer(stack, 'Billing', { name: 'billing', code, topic, ...shared }),
+    outbox: new Outbox(stack, 'Outbox', { ...OPEN_OUTBOX, relay: code, sweeper: code, routes: { Order: [topic] }, ...shared }),
+    billing: new Consumer(stack, 'Billing', { ...OPEN, name: 'billing', code, topic, ...shared }),
   };
 }
 
@@ -72,7 +73,7 @@ test('a queue of another stack can be limited to its senders', () => {
   const dead = new sqs.Queue(shared, 'Dead', { retentionPeriod: Duration.days(14) });
   const queue = new sqs.Queue(shared, 'Queue', { deadLetterQueue: { queue: dead, maxReceiveCount: 300 } });
   const { roleArn } = new iam.Role(stack, 'Operator', { assumedBy: new iam.AccountRootPrincipal(), roleName: 'operator' });
-  new Consumer(stack, 'Billing', { name: 'billing', code: lambda.Code.fromCfnParameters(), queue, senders: [roleArn] });
+  new Consumer(stack, 'Billing', { ...OPEN, name: 'billing', code: lambda.Code.fromCfnParameters(), queue, senders: [roleArn] });
   deepEqual(propertiesOf(shared, 'AWS::SQS::QueuePolicy').map((each) => JSON.stringify(each).includes('role/operator')), [true, true]);
 });
 
@@ -93,8 +94,8 @@ test('two outboxes with one topic do not deny each other', () => {
   const stack = new Stack(new App(), 'Shop');
   const [topic, code] = [new sns.Topic(stack, 'Topic'), lambda.Code.fromCfnParameters()];
   const { outbox } = shop(stack, { topic, senders: [] });
-  const second = new Outbox(stack, 'Second', { relay: code, sweeper: code, routes: { Stock: [topic] } });
-  new Outbox(stack, 'Unrelated', { relay: code, sweeper: code, routes: { Mail: [new sns.Topic(stack, 'Mail')] } });
+  const second = new Outbox(stack, 'Second', { ...OPEN_OUTBOX, relay: code, sweeper: code, routes: { Stock: [topic] } });
+  new Outbox(stack, 'Unrelated', { ...OPEN_OUTBOX, relay: code, sweeper: code, routes: { Mail: [new sns.Topic(stack, 'Mail')] } });
   const roles = [outbox.relay, outbox.sweeper, second.relay, second.sweeper].map(({ role }) => stack.resolve(role?.roleArn));
   const [{ PolicyDocument }] = propertiesOf(stack, 'AWS::SNS::TopicPolicy');
   deepEqual(PolicyDocument.Statement[0].Condition.StringNotEquals['aws:PrincipalArn'], roles);

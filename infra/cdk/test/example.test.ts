@@ -21,7 +21,7 @@ test('the example deploys the same as infra/template.yaml', () => {
     const app = new App();
     return facts(Template.fromStack(new OrderSystem(app, 'oncebox', () => lambda.Code.fromCfnParameters(), options(app))).toJSON());
   };
-  deepEqual(cdk(() => ({})), facts(sam));
+  deepEqual(cdk(() => ({ alarmTopic: 'none', keepDays: 0 })), facts(sam));
 
   const arn = 'arn:aws:sns:eu-central-1:123456789012:alarms';
   const options = (app: App) => ({ keepDays: 7, alarmTopic: Topic.fromTopicArn(new Stack(app, 'Other'), 'Alarms', arn) });

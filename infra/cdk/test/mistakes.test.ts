@@ -1,6 +1,6 @@
 // The constructs find what infra/check/mistakes.json says.
 
-import { equal, ok } from 'node:assert/strict';
+import { equal, match, ok } from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -13,6 +13,7 @@ import * as sns from 'aws-cdk-lib/aws-sns';
 import * as sqs from 'aws-cdk-lib/aws-sqs';
 
 import { Consumer, Outbox } from '../lib';
+import { OPEN, OPEN_OUTBOX } from './choices';
 
 const cases = JSON.parse(readFileSync(join(__dirname, '../../../check/mistakes.json'), 'utf8'));
 type System = typeof cases.system;
@@ -45,6 +46,7 @@ function build(stack: Stack, system: System, kind: TableKind): void {
   };
   const consumer = (id: string, name: string) =>
     new Consumer(stack, id, {
+      ...OPEN,
       name,
       ...alarms,
       ...(system['consumer.writes_logs'] ? { code, functionOptions } : { function: withoutLogs(id) }),
@@ -67,7 +69,7 @@ function build(stack: Stack, system: System, kind: TableKind): void {
   for (const id of ['Events', 'MoreEvents'].slice(0, system['relay.count'])) {
     const [routes, keepDays] = [{ Order: [topic] }, system['outbox.keep_days']];
     const timers = system['timers.exists'];
-    const { sweeper } = new Outbox(stack, id, { ...alarms, relay: code, sweeper: code, routes, keepDays, timers, table, quarantineTable });
+    const { sweeper } = new Outbox(stack, id, { ...OPEN_OUTBOX, ...alarms, relay: code, sweeper: code, routes, keepDays, timers, table, quarantineTable });
     for (const [name, value] of Object.entries<string>(system['sweeper.settings'])) sweeper.addEnvironment(name, value);
   }
 }
@@ -82,8 +84,14 @@ function problems(change: object, kind: TableKind): string {
   }
   const errors = stack.node.findAll().flatMap(({ node }) => node.validate());
   const warnings = stack.node.findAll().flatMap(({ node }) => node.metadata.filter(({ type }) => type === 'aws:cdk:warning'));
-  return [...errors, ...warnings.map(({ data }) => data)].join('\n');
+  return [...errors.map((each) => `Error: ${each}`), ...warnings.map(({ data }) => data)].join('\n');
 }
+
+test('what loses events fails the synthesis', () => {
+  for (const change of [{ 'quarantine.ttl': 'ttl' }, { 'relay.count': 2 }, { 'sweeper.settings': { OUTBOX_KEEP_DAYS: '0' } }]) {
+    match(problems(change, dynamodb.Table), /^Error: /);
+  }
+});
 
 for (const kind of [dynamodb.Table, dynamodb.TableV2]) {
   for (const [name, change] of Object.entries<object>(cases.correct)) {

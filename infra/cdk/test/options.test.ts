@@ -11,13 +11,14 @@ import * as sns from 'aws-cdk-lib/aws-sns';
 import * as sqs from 'aws-cdk-lib/aws-sqs';
 
 import { Consumer, type ConsumerProps, createFunction, createInboxTable, Outbox } from '../lib';
+import { OPEN, OPEN_OUTBOX } from './choices';
 
 function shop() {
   const stack = new Stack(new App(), 'Shop');
   const bucket = Bucket.fromBucketName(stack, 'Code', 'code');
   const code = () => lambda.Code.fromBucket(bucket, 'code.zip');
-  const outbox = new Outbox(stack, 'Outbox', { relay: code(), sweeper: code(), routes: { Order: [new sns.Topic(stack, 'Orders')] } });
-  const consumer = (props: Partial<ConsumerProps> = {}) => new Consumer(stack, 'Stock', { name: 'stock', code: code(), ...props });
+  const outbox = new Outbox(stack, 'Outbox', { ...OPEN_OUTBOX, relay: code(), sweeper: code(), routes: { Order: [new sns.Topic(stack, 'Orders')] } });
+  const consumer = (props: Partial<ConsumerProps> = {}) => new Consumer(stack, 'Stock', { ...OPEN, name: 'stock', code: code(), ...props });
   return { stack, outbox, consumer, api: () => createFunction(stack, 'Api', code(), {}) };
 }
 
@@ -100,7 +101,7 @@ test('a switch to or from FIFO keeps the alarms that report the messages in both
 test('a switch to FIFO keeps the alarm on what the old topic cannot deliver', () => {
   const stack = new Stack(new App(), 'Shop');
   const code = lambda.Code.fromCfnParameters();
-  new Outbox(stack, 'Outbox', { relay: code, sweeper: code, routes: { Order: [new sns.Topic(stack, 'Orders', { fifo: true })] } });
+  new Outbox(stack, 'Outbox', { ...OPEN_OUTBOX, relay: code, sweeper: code, routes: { Order: [new sns.Topic(stack, 'Orders', { fifo: true })] } });
   const Properties = { MetricName: 'NumberOfNotificationsFailed', AlarmName: Match.anyValue() };
   Template.fromStack(stack).hasResource('AWS::CloudWatch::Alarm', { Properties, UpdateReplacePolicy: 'Retain' });
 });

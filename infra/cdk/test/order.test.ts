@@ -12,11 +12,12 @@ import * as sns from 'aws-cdk-lib/aws-sns';
 import { LambdaSubscription } from 'aws-cdk-lib/aws-sns-subscriptions';
 
 import { Consumer, createFunction, type Destination, Outbox } from '../lib';
+import { OPEN, OPEN_OUTBOX } from './choices';
 
 const code = () => lambda.Code.fromCfnParameters();
 
 function createOutbox(stack: Stack, to: Destination): Outbox {
-  return new Outbox(stack, 'Outbox', { relay: code(), sweeper: code(), routes: { Order: [to] }, senders: [] });
+  return new Outbox(stack, 'Outbox', { ...OPEN_OUTBOX, relay: code(), sweeper: code(), routes: { Order: [to] }, senders: [] });
 }
 
 /** For each function, the number of resources of a type that it waits for. */
@@ -35,7 +36,7 @@ test('a producer with a URL, and consumers that emit to each other, wait for eve
   const api = createFunction(stack, 'Api', code(), {});
   api.addFunctionUrl();
   outbox.grantWrite(api, { publishDirectly: true });
-  for (const name of ['ping', 'pong']) new Consumer(stack, name, { name, code: code(), topic, outbox, senders: [] });
+  for (const name of ['ping', 'pong']) new Consumer(stack, name, { ...OPEN, name, code: code(), topic, outbox, senders: [] });
   deepEqual(awaited(stack, 'AWS::SNS::Subscription'), [2, 2, 2, 2, 2]);
   for (const { DependsOn } of Object.values(Template.fromStack(stack).findResources('AWS::SNS::Subscription'))) {
     ok(`${DependsOn}`.includes('QueuePolicy'));
@@ -46,7 +47,7 @@ test('with an event bus, they wait for each rule and the policy of its queue', (
   const stack = new Stack(new App(), 'Shop');
   const eventBus = new events.EventBus(stack, 'Bus');
   const outbox = createOutbox(stack, eventBus);
-  for (const name of ['ping', 'pong']) new Consumer(stack, name, { name, code: code(), eventBus, outbox });
+  for (const name of ['ping', 'pong']) new Consumer(stack, name, { ...OPEN, name, code: code(), eventBus, outbox });
   deepEqual(awaited(stack, 'AWS::Events::Rule'), [2, 2, 2, 2]);
   deepEqual(awaited(stack, 'AWS::SQS::QueuePolicy'), [2, 2, 2, 2]);
 });
@@ -58,8 +59,8 @@ test('nothing waits for another topic, for a subscribed function, or for a stack
   const producer = createFunction(stack, 'Producer', code(), {});
   createOutbox(stack, topic).grantWrite(producer);
   topic.addSubscription(new LambdaSubscription(producer));
-  new Consumer(stack, 'Mail', { name: 'mail', code: code(), topic: new sns.Topic(stack, 'Mails') });
-  new Consumer(other, 'Billing', { name: 'billing', code: code(), topic });
+  new Consumer(stack, 'Mail', { ...OPEN, name: 'mail', code: code(), topic: new sns.Topic(stack, 'Mails') });
+  new Consumer(other, 'Billing', { ...OPEN, name: 'billing', code: code(), topic });
   equal(Math.max(...awaited(stack, 'AWS::SNS::Subscription')), 0);
 });
 
@@ -82,8 +83,8 @@ for (const [name, reverse] of Object.entries(REVERSED)) {
     const topic = new sns.Topic(stack, 'Topic');
     const [outbox, api] = [createOutbox(stack, topic), createFunction(stack, 'Api', code(), {})];
     outbox.grantWrite(api);
-    new Consumer(stack, 'Mail', { name: 'mail', code: code(), topic });
-    reverse(new Consumer(stack, 'Billing', { name: 'billing', code: code(), topic }), outbox, api);
+    new Consumer(stack, 'Mail', { ...OPEN, name: 'mail', code: code(), topic });
+    reverse(new Consumer(stack, 'Billing', { ...OPEN, name: 'billing', code: code(), topic }), outbox, api);
     // Relay, sweeper and producer still wait for the other subscription.
     deepEqual([...new Set(awaited(stack, 'AWS::SNS::Subscription').slice(0, 3))].sort(), [1, 2]);
     Annotations.fromStack(stack).hasWarning('*', Match.stringLikeRegexp('cannot wait for Shop/Billing/'));

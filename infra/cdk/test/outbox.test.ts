@@ -12,12 +12,13 @@ import * as sns from 'aws-cdk-lib/aws-sns';
 import * as sqs from 'aws-cdk-lib/aws-sqs';
 
 import { Consumer, Outbox, type OutboxProps } from '../lib';
+import { OPEN, OPEN_OUTBOX } from './choices';
 
 const code = () => lambda.Code.fromCfnParameters();
 
 function outbox(stack: Stack, props: Partial<OutboxProps> = {}): Outbox {
   const topic = sns.Topic.fromTopicArn(stack, 'Orders', 'arn:aws:sns:eu-central-1:123456789012:orders');
-  return new Outbox(stack, 'Outbox', { relay: code(), sweeper: code(), routes: { Order: [topic] }, ...props });
+  return new Outbox(stack, 'Outbox', { ...OPEN_OUTBOX, relay: code(), sweeper: code(), routes: { Order: [topic] }, ...props });
 }
 
 function table(stack: Stack, stream?: dynamodb.StreamViewType): dynamodb.Table {
@@ -98,7 +99,7 @@ test('kept rows are a warning at each consumer that gets them and would forget t
   outbox(stack, { keepDays: 30 });
   for (const name of ['orders', 'payments']) {
     const topic = sns.Topic.fromTopicArn(stack, `${name}Again`, `arn:aws:sns:eu-central-1:123456789012:${name}`);
-    new Consumer(stack, name, { name, code: code(), topic });
+    new Consumer(stack, name, { ...OPEN, name, code: code(), topic });
   }
   const found = Annotations.fromStack(stack).findWarning('*', Match.stringLikeRegexp('INBOX_WINDOW_DAYS to at least 111'));
   deepEqual(found.map(({ id }) => id), ['/Shop/orders']);
@@ -109,7 +110,7 @@ test('a producer gets its settings, and the right to write events in transaction
   const created = outbox(stack, { table: table(stack, dynamodb.StreamViewType.NEW_AND_OLD_IMAGES) });
   const api = new lambda.Function(stack, 'Api', { runtime: lambda.Runtime.PROVIDED_AL2023, handler: 'bootstrap', code: code() });
   created.grantWrite(api, { source: '/shop/api' });
-  created.grantWrite(new Consumer(stack, 'Stock', { name: 'inventory', code: code() }));
+  created.grantWrite(new Consumer(stack, 'Stock', { ...OPEN, name: 'inventory', code: code() }));
   const template = Template.fromStack(stack);
   for (const EVENT_SOURCE of ['/shop/api', 'inventory']) {
     const Variables = Match.objectLike({ EVENT_SOURCE, OUTBOX_TABLE: Match.anyValue(), ROUTES: Match.anyValue() });
@@ -141,7 +142,7 @@ test('a producer that publishes directly has the rights of the relay for its own
   const stack = new Stack(new App(), 'Shop');
   const topic = new sns.Topic(stack, 'T');
   const created = outbox(stack, { routes: { Order: [topic] }, senders: ['operator'], keepDays: 7 });
-  const stock = new Consumer(stack, 'Stock', { name: 'inventory', code: code() });
+  const stock = new Consumer(stack, 'Stock', { ...OPEN, name: 'inventory', code: code() });
   created.grantWrite(stock, { aggregateTypes: ['Order'], publishDirectly: true });
   const template = Template.fromStack(stack);
   const Variables = Match.objectLike({ EVENT_SOURCE: 'inventory', PUBLISH_DIRECTLY: 'on', OUTBOX_KEEP_DAYS: '7' });
@@ -208,7 +209,7 @@ const mistakes: [string, (stack: Stack) => unknown, RegExp][] = [
   [
     'an event without route',
     (stack) => {
-      const consumer = new Consumer(stack, 'Stock', { name: 'inventory', code: code() });
+      const consumer = new Consumer(stack, 'Stock', { ...OPEN, name: 'inventory', code: code() });
       outbox(stack).grantWrite(consumer, { aggregateTypes: ['Order', 'Invoice'] });
     },
     /there is no route for Invoice/,
@@ -240,7 +241,7 @@ for (const [, verdict, json = ''] of routeCases.matchAll(/^(\w+) +(?:name|settin
 test('timers add a table and a function that fires them, and a producer can schedule only its own events', () => {
   const stack = new Stack(new App(), 'Shop');
   const created = outbox(stack, { timers: true, functionOptions: { timeout: Duration.seconds(10) } });
-  new Consumer(stack, 'Inventory', { name: 'inventory', code: code(), outbox: created });
+  new Consumer(stack, 'Inventory', { ...OPEN, name: 'inventory', code: code(), outbox: created });
   const template = Template.fromStack(stack);
   const TIMERS_TABLE = stack.resolve(created.timersTable?.tableName);
   template.hasResourceProperties('AWS::Lambda::Function', { Timeout: 120, Environment: { Variables: { SWEEP: 'timers', TIMERS_TABLE } } });
@@ -258,7 +259,7 @@ test('timers add a table and a function that fires them, and a producer can sche
 test('switching timers on changes no table and no queue', () => {
   const [without, withTimers] = [false, true].map((timers) => {
     const stack = new Stack(new App(), 'Shop');
-    new Consumer(stack, 'Inventory', { name: 'inventory', code: code(), outbox: outbox(stack, { timers }) });
+    new Consumer(stack, 'Inventory', { ...OPEN, name: 'inventory', code: code(), outbox: outbox(stack, { timers }) });
     const resources = Object.entries<{ Type: string }>(Template.fromStack(stack).toJSON().Resources);
     return resources.filter(([id, { Type }]) => /::(Table|Queue)$/.test(Type) && !id.startsWith('OutboxTimersTable'));
   });

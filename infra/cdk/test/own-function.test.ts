@@ -15,6 +15,7 @@ import { SqsSubscription } from 'aws-cdk-lib/aws-sns-subscriptions';
 import { Queue } from 'aws-cdk-lib/aws-sqs';
 
 import { Consumer, type ConsumerProps, createInboxTable, createQuarantineTable, Outbox } from '../lib';
+import { OPEN, OPEN_OUTBOX } from './choices';
 
 const code = () => lambda.Code.fromCfnParameters();
 
@@ -23,7 +24,7 @@ function own(stack: Stack, props: Partial<lambda.FunctionProps> = {}): lambda.Fu
 }
 
 function billing(stack: Stack, props: Partial<ConsumerProps>): Consumer {
-  return new Consumer(stack, 'Billing', { name: 'billing', ...props });
+  return new Consumer(stack, 'Billing', { ...OPEN, name: 'billing', ...props });
 }
 
 /** What docs/how-to/existing-stack.md shows. */
@@ -43,6 +44,7 @@ class Shop extends Stack {
       inboxTable,
       quarantineTable,
       alarmTopic,
+      senders: [],
     });
     shipping.grantEffects(orders);
   }
@@ -74,7 +76,7 @@ test('the documentation shows this code', () => {
 test('a function of your own can emit events, and has the default timeout of Lambda', () => {
   const stack = new Stack(new App(), 'Shop');
   const topic = new Topic(stack, 'Events');
-  const outbox = new Outbox(stack, 'Outbox', { relay: code(), sweeper: code(), routes: { Order: [topic] } });
+  const outbox = new Outbox(stack, 'Outbox', { ...OPEN_OUTBOX, relay: code(), sweeper: code(), routes: { Order: [topic] } });
   billing(stack, { function: own(stack, { environment: { EVENT_SOURCE: '/billing' } }), topic, outbox });
   const Variables = Match.objectLike({ CONSUMER_NAME: 'billing', EVENT_SOURCE: '/billing', OUTBOX_TABLE: Match.anyValue() });
   const template = Template.fromStack(stack);

@@ -9,11 +9,12 @@ import * as lambda from 'aws-cdk-lib/aws-lambda';
 import { Topic } from 'aws-cdk-lib/aws-sns';
 
 import { Consumer, Outbox, type OutboxProps } from '../lib';
+import { OPEN, OPEN_OUTBOX } from './choices';
 
 const code = () => lambda.Code.fromCfnParameters();
 
 function outbox(stack: Stack, props: Partial<OutboxProps> = {}): Outbox {
-  return new Outbox(stack, 'Outbox', { relay: code(), sweeper: code(), routes: { Order: [new Topic(stack, 'Orders')] }, ...props });
+  return new Outbox(stack, 'Outbox', { ...OPEN_OUTBOX, relay: code(), sweeper: code(), routes: { Order: [new Topic(stack, 'Orders')] }, ...props });
 }
 
 function producer(stack: Stack, environment: Record<string, string> = {}): lambda.Function {
@@ -38,9 +39,9 @@ function assertWatched(stack: Stack, namespaces: unknown[]): void {
 test('a stack with only consumers has one alarm, which notifies the topic of each', () => {
   const stack = new Stack(new App(), 'Shop');
   const [money, goods] = [new Topic(stack, 'Money'), new Topic(stack, 'Goods')];
-  new Consumer(stack, 'Audit', { name: 'audit', code: code() });
+  new Consumer(stack, 'Audit', { ...OPEN, name: 'audit', code: code() });
   for (const [name, alarmTopic] of Object.entries({ billing: money, refunds: money, stock: goods })) {
-    new Consumer(stack, name, { name, code: code(), alarmTopic });
+    new Consumer(stack, name, { ...OPEN, name, code: code(), alarmTopic });
   }
   assertWatched(stack, ['Shop']);
   deepEqual(alarms(stack)[0].AlarmActions, stack.resolve([money.topicArn, goods.topicArn]));
@@ -57,7 +58,7 @@ test('a producer of your own writes to the namespace of its outbox', () => {
 test('a function keeps a namespace of its own, which gets its own alarm', () => {
   const stack = new Stack(new App(), 'Shop');
   outbox(stack).grantWrite(producer(stack, { METRICS_NAMESPACE: 'Api' }));
-  new Consumer(stack, 'Billing', { name: 'billing', code: code() }).function.addEnvironment('METRICS_NAMESPACE', 'Money');
+  new Consumer(stack, 'Billing', { ...OPEN, name: 'billing', code: code() }).function.addEnvironment('METRICS_NAMESPACE', 'Money');
   assertWatched(stack, ['Shop', 'Api', 'Money']);
 });
 
@@ -73,6 +74,6 @@ test('a stack with only a producer has the alarm, and notifies the topic of its 
 test('the functions of a nested stack share one alarm', () => {
   const stack = new NestedStack(new Stack(new App(), 'Shop'), 'Nested');
   outbox(stack).grantWrite(producer(stack));
-  new Consumer(stack, 'Billing', { name: 'billing', code: code() });
+  new Consumer(stack, 'Billing', { ...OPEN, name: 'billing', code: code() });
   assertWatched(stack, [{ Ref: 'AWS::StackName' }]);
 });

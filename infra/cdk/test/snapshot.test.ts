@@ -32,11 +32,19 @@ class Shop extends Stack {
       relay: code('target/lambda/outbox-relay'),
       sweeper: code('target/lambda/outbox-sweeper'),
       routes: { Order: [orders] },
+      keepDays: 0,
+      senders: 'anyone',
       alarmTopic,
     });
     outbox.grantWrite(shop);
 
-    const billing = new Consumer(this, 'Billing', { name: 'billing', code: code('target/lambda/billing'), topic: orders, alarmTopic });
+    const billing = new Consumer(this, 'Billing', {
+      name: 'billing',
+      code: code('target/lambda/billing'),
+      topic: orders,
+      senders: 'anyone',
+      alarmTopic,
+    });
     billing.grantEffects(accounts);
   }
 }

@@ -131,7 +131,7 @@ def _remedy(function: str, missing: set[str], is_cycle: bool) -> str:
     if not is_cycle:
         remedy = f"add {names} to the DependsOn of {function.partition('/')[0]}"
     elif "/" in function:
-        remedy = f"add {names} to the DependsOn of publishing.yaml, and give outbox.yaml the parameter Publishing: separate"
+        remedy = f"add {names} to the DependsOn of publishing.yaml"
     else:
         remedy = f"allow it to publish only in an AWS::IAM::Policy with {names} in its DependsOn"
     return f"this function does not wait for {names} to subscribe, so a deployment can lose its events; {remedy}"

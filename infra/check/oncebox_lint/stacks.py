@@ -57,9 +57,6 @@ def _parameters(system: System, stack: Interface) -> Iterator[str]:
     size, window = system.number(arguments.get("BatchSize")), system.number(arguments.get("BatchingWindow"), 0)
     if "BatchingWindow" in known and size and size > 10 and window == 0:
         yield f"a BatchSize above 10 needs a BatchingWindow of at least 1 in {stack.file}"
-    publishes_at_once = "Publishing" in known and system.value(arguments.get("Publishing", "here")) == "here"
-    if publishes_at_once and system.is_on(arguments.get("Fifo")):
-        yield f"Fifo needs Publishing: separate in {stack.file}, and publishing.yaml, or the new topic drops events"
     if "FilterPolicy" in known and (policy := system.value(arguments.get("FilterPolicy", ""))) != "":
         yield from _filter_policy(policy, system.value(arguments.get("EventTypes", "")), stack.file)
     for name, value in arguments.items():

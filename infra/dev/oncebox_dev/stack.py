@@ -116,7 +116,7 @@ def correct(aws: Clients, deployed: Names) -> None:
         if arn.endswith(".fifo"):
             aws["sns"].set_topic_attributes(TopicArn=arn, AttributeName="FifoTopic", AttributeValue="true")
     for name, table in deployed.tables.items():
-        # The emulator stores the template's value as text, which the clients for Rust cannot read.
+        # Another emulator can store the template's value as text, which the clients for Rust cannot read.
         aws["dynamodb"].update_table(TableName=table, DeletionProtectionEnabled=False)
         if name in ("inbox", "outbox"):
             aws["dynamodb"].update_time_to_live(TableName=table, TimeToLiveSpecification={"AttributeName": "expires_at", "Enabled": True})

@@ -89,7 +89,7 @@ class Template:
             properties = self.body["Resources"][name]["Properties"]
             given = properties.get("Parameters") or {}
             if "OutboxTable" in nested.body["Resources"] and "KeepDays" in nested.body.get("Parameters", {}):
-                value = given.get("KeepDays", 0)
+                value = given.get("KeepDays")
                 if isinstance(value, dict):
                     value = values.get(str(value.get("Ref")))
                 if str(value) == "0":

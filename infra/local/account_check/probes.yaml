@@ -125,7 +125,8 @@ Resources:
         Shared: !GetAtt Outbox.Outputs.Shared
   BusinessTable: { Type: AWS::Serverless::SimpleTable }
 
-  Tables: { Type: AWS::Serverless::Application, Properties: { Location: ../../../templates/starter/oncebox/tables.yaml } }
+  Tables: { Type: AWS::Serverless::Application, Properties: {
+    Location: ../../../templates/starter/oncebox/tables.yaml, Parameters: { DeletionProtection: 'false' } } }
   Outbox:
     Type: AWS::Serverless::Application
     Properties:
@@ -137,6 +138,7 @@ Resources:
         Stack: !Ref AWS::StackName
         AlarmTopic: !Ref AlarmTopic
         Senders: none
+        DeletionProtection: 'false'
         Publishing: separate
         Timers: !Ref Timers
         KeepDays: !Ref KeepDays

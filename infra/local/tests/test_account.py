@@ -70,6 +70,25 @@ class Start(unittest.TestCase):
         outbox = starter.body["Resources"]["Outbox"]["Properties"]["Parameters"]
         self.assertEqual({name: str(outbox[name]) for name in account.AS_STARTER}, account.AS_STARTER)
 
+    def test_the_uploaded_templates_let_each_stack_delete_its_tables(self):
+        """The emulator deletes a protected table with its stack, and AWS does not."""
+
+        def protections(template, arguments):
+            for name, each in template.body["Resources"].items():
+                if name in template.nested:
+                    yield from protections(template.nested[name], each["Properties"].get("Parameters", {}))
+                elif each["Type"] == "AWS::DynamoDB::Table":
+                    value = each["Properties"].get("DeletionProtectionEnabled", "false")
+                    if isinstance(value, dict):
+                        value = arguments.get(value["Ref"], template.parameters[value["Ref"]]["Default"])
+                    yield each["DeletionPolicy"], value
+
+        with mock.patch("stack.stacks.deploy") as upload:
+            for path, parameters in ((account.PROBES, {}), (account.TEMPLATE, account.PARAMETERS)):
+                account.deploy({}, "check", path, ROOT, parameters, [])
+                _, _, template, _, arguments, _ = upload.call_args.args
+                self.assertEqual(set(protections(template, arguments)), {("Delete", "false")}, path)
+
 
 class Deployments(unittest.TestCase):
     def setUp(self):

@@ -34,6 +34,7 @@ def deploy(aws: Clients, emulator: Emulator, name: str, example: Path, binaries:
         "payment_url": parameters["PaymentUrl"],
         "mail_url": parameters["MailUrl"],
         "keep_days": parameters.get("OutboxKeepDays", 0),
+        "alarm_email": "none",
         "operator_role_arn": OPERATOR_ROLE_ARN,
         "environment": environment,
     }

@@ -93,7 +93,7 @@ class Install(unittest.TestCase):
         (folder / "main.tf").write_text(text + BUSINESS)
         terraform_example.link_packages(BINARIES, folder / "target" / "lambda")
         configuration = Configuration(folder, self.emulator.endpoint)
-        configuration.apply(f"-var=stage={stage}")
+        configuration.apply(f"-var=stage={stage}", "-var=alarm_email=none")
         return SimpleNamespace(**vars(terraform_example.names(configuration, f"shop-{stage}")), aws=self.aws)
 
     def write(self, system: SimpleNamespace, event: dict) -> None:

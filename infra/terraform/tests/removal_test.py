@@ -31,7 +31,7 @@ class Removal(unittest.TestCase):
 
     def apply(self, text):
         write(self.folder, re.sub(r"target/lambda/\S+\.zip", "code.zip", text) + BUSINESS)
-        self.terraform.apply("-var=stage=dev")
+        self.terraform.apply("-var=stage=dev", "-var=alarm_email=none")
 
     def queues(self):
         return self.aws["sqs"].list_queues(QueueNamePrefix="shop-dev-billing").get("QueueUrls", [])

@@ -56,7 +56,7 @@ class Stage:
         for binary in set(re.findall(r"target/lambda/([\w-]+)/", text)):
             (package := self.folder / "target" / "lambda" / binary).mkdir(parents=True)
             (package / "bootstrap.zip").write_bytes(Binaries(BINARIES, LOCAL / "package").zip(binary).read_bytes())
-        (self.folder / "terraform.tfvars").write_text('stage = "dev"')
+        (self.folder / "terraform.tfvars").write_text('stage = "dev"\nalarm_email = "none"')
         deploy_as_administrator(self.aws, self.folder)
         self.configure(text)
         self.terraform.apply()

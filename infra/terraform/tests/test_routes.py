@@ -22,6 +22,7 @@ module "outbox" {
   relay           = { s3_bucket = "code", s3_key = "relay.zip" }
   sweeper         = { s3_bucket = "code", s3_key = "sweeper.zip" }
   alarm_topic_arn = "arn:aws:sns:us-east-1:000000000000:alarms"
+  keep_days       = 0
   routes = {
     Order   = [{ own_topic = true }, { topic = aws_sns_topic.audit.arn }]
     Invoice = [{ queue = module.ledger.queue_arn, max_bytes = 65536 }]
@@ -90,7 +91,7 @@ class Routes(unittest.TestCase):
         # A wrong constant would end the plan before it has looked at the other modules.
         wrong = {
             "variable": {name: {"default": routes} for name, (routes, _) in WRONG.items()},
-            "module": {name: common | {"alarm_topic_arn": "alarms", "routes": f"${{var.{name}}}"} for name in WRONG},
+            "module": {name: common | {"alarm_topic_arn": "alarms", "keep_days": 0, "routes": f"${{var.{name}}}"} for name in WRONG},
         }
         (cls.folder / "wrong.tf.json").write_text(json.dumps(wrong, indent=1))
         cls.planned = Configuration(cls.folder, cls.enterClassContext(Emulator(LOCAL)).endpoint).plan()

@@ -27,14 +27,10 @@ IN_TRANSACTION = " if ForAnyValue:StringEquals.dynamodb:EnclosingOperation = Tra
 INTENDED = {
     "terraform": {
         "Terraform cannot retain a resource, so it protects it": [
-            r"\+ <Table \w+>: DeletionProtectionEnabled = true",
             r"\+ <Queue (billing|shipping)( dlq)?>: Deny sqs:DeleteQueue on <.*> by \*",
         ],
     },
     "cdk": {
-        "The nested applications do not protect tables, because that would block the rollback of a first deployment": [
-            r"\+ <Table \w+>: DeletionProtectionEnabled = true",
-        ],
         "Released tables keep their key, and CloudFormation cannot change the projection of an index": [
             r"\+ <Table \w+>: SSESpecification.SSEEnabled = true",
             r"- <Table quarantine>/index/by_owner: Projection.ProjectionType = ALL",

@@ -1,7 +1,8 @@
 AWSTemplateFormatVersion: '2010-09-09'
 Description: oncebox - an outbox table, and the relay and the sweeper that publish its events to a topic or along Routes, with permissions and alarms.
-# `sam build` builds the functions from the Rust project in the folder above. cfn-lint would warn about this local path.
-Metadata: { cfn-lint: { config: { ignore_checks: [W3002] } } }
+# `sam build` builds the functions from the Rust project in the folder above. cfn-lint would warn about this local path,
+# and about the parameter Publishing, which no resource uses.
+Metadata: { cfn-lint: { config: { ignore_checks: [W3002, W2001] } } }
 
 Parameters:
   Stack:
@@ -52,12 +53,15 @@ Parameters:
     Default: ''
     AllowedPattern: '|\s*arn:[^:]+:kms:.+:key/.+'
     ConstraintDescription: must be ARNs of keys, not their ids or aliases, because permissions name them
-  KeepDays: { Type: Number, Default: 0, MinValue: 0, MaxValue: 3650, Description: Days to keep published rows for replays. }
+  KeepDays:
+    Type: Number
+    Description: Days to keep published rows for replays. With 0, a lost event can be neither found nor sent again.
+    MinValue: 0
+    MaxValue: 3650
   Publishing:
     Type: String
-    Description: Choose separate if publishing.yaml allows publishing. Otherwise, events are published even before consumers have subscribed.
-    Default: here
-    AllowedValues: [here, separate]
+    Description: Confirms that the stack has publishing.yaml, without which events wait in the outbox.
+    AllowedValues: [separate]
   Timers:
     Type: String
     Description: Whether every function with Emits can schedule events. Once it is true, keep it, or the waiting timers never fire.
@@ -65,7 +69,7 @@ Parameters:
     AllowedValues: ['true', 'false']
   Fifo:
     Type: String
-    Description: Whether the events of each aggregate reach every consumer in order, through a FIFO topic. It needs Publishing separate.
+    Description: Whether the events of each aggregate reach every consumer in order, through a FIFO topic.
     Default: 'false'
     AllowedValues: ['true', 'false']
   KmsKey:
@@ -80,20 +84,17 @@ Parameters:
     Default: ''
     AllowedPattern: '[\w+=.@-]*'
     ConstraintDescription: must be the name of a role, not its ARN
+  DeletionProtection:
+    Type: String
+    Description: Whether DynamoDB refuses to delete the tables.
+    Default: 'true'
+    AllowedValues: ['true', 'false']
   PermissionsBoundary: { Type: String, Default: '', Description: The ARN of the policy that limits the roles of this application. }
   LogRetentionDays: { Type: Number, Default: 30 }
-
-Rules:
-  FifoWaitsForSubscriptions:
-    RuleCondition: !Equals [!Ref Fifo, 'true']
-    Assertions:
-      - Assert: !Equals [!Ref Publishing, separate]
-        AssertDescription: Fifo needs Publishing separate and publishing.yaml, or the new topic drops events until the consumers have subscribed.
 
 Conditions:
   KeepsRows: !Not [!Equals [!Ref KeepDays, 0]]
   HasInbox: !Not [!Equals [!Ref InboxTable, '']]
-  PublishesAtOnce: !Equals [!Ref Publishing, here]
   HasTimers: !Equals [!Ref Timers, 'true']
   IsFifo: !Equals [!Ref Fifo, 'true']
   HasKey: !Not [!Equals [!Ref KmsKey, '']]
@@ -106,9 +107,6 @@ Conditions:
   HasRouteBuses: !Not [!Equals [!Select [0, !Ref RouteBuses], '']]
   HasRouteKeys: !Not [!Equals [!Select [0, !Ref RouteKeys], '']]
   RoutesElsewhere: !Or [!Condition HasRouteTopics, !Condition HasRouteQueues, !Condition HasRouteBuses]
-  PublishesToTopics: !And [!Condition PublishesAtOnce, !Condition HasRouteTopics]
-  PublishesToQueues: !And [!Condition PublishesAtOnce, !Condition HasRouteQueues]
-  PublishesToBuses: !And [!Condition PublishesAtOnce, !Condition HasRouteBuses]
   KeepsOrder: !Or
     - !Condition IsFifo
     - !Not [!Equals [!Select [1, !Split ['.fifo"', !Join ['', [!Ref Routes, '.fifo"-']]]], '-']]
@@ -124,9 +122,10 @@ Resources:
   # It outlives the stack, because it can hold the only copy of an event.
   OutboxTable:
     Type: AWS::DynamoDB::Table
-    DeletionPolicy: RetainExceptOnCreate
+    DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     Properties:
+      DeletionProtectionEnabled: !Ref DeletionProtection
       BillingMode: PAY_PER_REQUEST
       AttributeDefinitions:
         - { AttributeName: pk, AttributeType: S }
@@ -210,10 +209,6 @@ Resources:
       PolicyDocument:
         Version: '2012-10-17'
         Statement:
-          - !If [PublishesAtOnce, { Effect: Allow, Action: sns:Publish, Resource: !Ref EventsTopic }, !Ref AWS::NoValue]
-          - !If [PublishesToTopics, { Effect: Allow, Action: sns:Publish, Resource: !Ref RouteTopics }, !Ref AWS::NoValue]
-          - !If [PublishesToQueues, { Effect: Allow, Action: sqs:SendMessage, Resource: !Ref RouteQueues }, !Ref AWS::NoValue]
-          - !If [PublishesToBuses, { Effect: Allow, Action: [events:PutEvents, events:DescribeEventBus], Resource: !Ref RouteBuses }, !Ref AWS::NoValue]
           - !If [HasRouteKeys, { Effect: Allow, Action: [kms:Decrypt, kms:GenerateDataKey], Resource: !Ref RouteKeys }, !Ref AWS::NoValue]
           - Effect: Allow
             Action: [dynamodb:GetItem, dynamodb:BatchWriteItem, dynamodb:UpdateItem, dynamodb:DeleteItem]
@@ -391,9 +386,10 @@ Resources:
   TimersTable:
     Type: AWS::DynamoDB::Table
     Condition: HasTimers
-    DeletionPolicy: RetainExceptOnCreate
+    DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     Properties:
+      DeletionProtectionEnabled: !Ref DeletionProtection
       BillingMode: PAY_PER_REQUEST
       AttributeDefinitions:
         - { AttributeName: pk, AttributeType: S }

@@ -1,5 +1,6 @@
 AWSTemplateFormatVersion: '2010-09-09'
 Description: oncebox - the tables that the consumers, the relay and the sweeper of a stack share. They outlive the stack.
+# They also outlive the rollback of their creation: functions can have committed rows by then, and DynamoDB would refuse the deletion.
 
 Parameters:
   KmsKey:
@@ -14,6 +15,11 @@ Parameters:
     Default: ''
     AllowedPattern: '[\w+=.@-]*'
     ConstraintDescription: must be the name of a role, not its ARN
+  DeletionProtection:
+    Type: String
+    Description: Whether DynamoDB refuses to delete the tables.
+    Default: 'true'
+    AllowedValues: ['true', 'false']
 
 Conditions:
   HasKey: !Not [!Equals [!Ref KmsKey, '']]
@@ -23,9 +29,10 @@ Resources:
   # Remembers the events that were applied.
   InboxTable:
     Type: AWS::DynamoDB::Table
-    DeletionPolicy: RetainExceptOnCreate
+    DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     Properties:
+      DeletionProtectionEnabled: !Ref DeletionProtection
       BillingMode: PAY_PER_REQUEST
       PointInTimeRecoverySpecification: { PointInTimeRecoveryEnabled: true }
       SSESpecification: !If [HasKey, { SSEEnabled: true, SSEType: KMS, KMSMasterKeyId: !Ref KmsKey }, !Ref AWS::NoValue]
@@ -35,9 +42,10 @@ Resources:
   # Messages that need a person, so they do not expire.
   QuarantineTable:
     Type: AWS::DynamoDB::Table
-    DeletionPolicy: RetainExceptOnCreate
+    DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     Properties:
+      DeletionProtectionEnabled: !Ref DeletionProtection
       BillingMode: PAY_PER_REQUEST
       PointInTimeRecoverySpecification: { PointInTimeRecoveryEnabled: true }
       SSESpecification: !If [HasKey, { SSEEnabled: true, SSEType: KMS, KMSMasterKeyId: !Ref KmsKey }, !Ref AWS::NoValue]
@@ -54,9 +62,10 @@ Resources:
   # Calls that may have been made but whose effect is not committed, so they do not expire.
   PendingCallsTable:
     Type: AWS::DynamoDB::Table
-    DeletionPolicy: RetainExceptOnCreate
+    DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     Properties:
+      DeletionProtectionEnabled: !Ref DeletionProtection
       BillingMode: PAY_PER_REQUEST
       PointInTimeRecoverySpecification: { PointInTimeRecoveryEnabled: true }
       SSESpecification: !If [HasKey, { SSEEnabled: true, SSEType: KMS, KMSMasterKeyId: !Ref KmsKey }, !Ref AWS::NoValue]

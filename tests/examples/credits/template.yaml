@@ -87,9 +87,10 @@ Resources:
 
   QuarantineTable: # step 1
     Type: AWS::DynamoDB::Table
-    DeletionPolicy: RetainExceptOnCreate
+    DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     Properties:
+      DeletionProtectionEnabled: true
       TableName: quarantine
       BillingMode: PAY_PER_REQUEST
       AttributeDefinitions:

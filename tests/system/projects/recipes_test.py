@@ -104,7 +104,7 @@ class Recipes(unittest.TestCase):
 
     def test_the_starter_moves_to_api_gateway(self):
         edit(TEMPLATE, r"  PlaceOrderUrl:\n(    .*\n)+", "")
-        edit(TEMPLATE, r"Conditions:\n  IsEmulator: .*\n", "")
+        edit(TEMPLATE, r"  IsEmulator: .*\n", "")
         add_to_template(*(each for each in starter_test.samples("how-to/producer-details.md", "yaml") if "HttpApi" in each))
         run(f"{starter_test.CARGO_TEST} --no-run", PROJECT, **FOLDERS)
         self.deploy()

@@ -104,7 +104,7 @@ def lose_queue(ledger, shop, orders):
 def lose_unkept_event(emulator):
     """The publisher keeps no events. The subscriber's own outbox does, but feeds none of its consumers."""
     starter = (STARTER / "template.yaml").read_text()
-    publisher = Service(emulator, "kiosk", replaced(starter, ("        KeepDays: 7\n", "")))
+    publisher = Service(emulator, "kiosk", replaced(starter, ("KeepDays: 7", "KeepDays: 0")))
     topic = "EventTypes: OrderPlaced\n        Topic: { Fn::ImportValue: kiosk-topic }"
     subscriber = Service(emulator, "till", replaced(starter, ("EventTypes: OrderPlaced", topic)))
     subscriber.allow_outbox_of(publisher)

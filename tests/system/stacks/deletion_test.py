@@ -23,7 +23,6 @@ BLOCKS = [textwrap.dedent(each) for each in re.findall(r"(?s)```sh\n(.*?) *```",
 [IMPORTS], [LIST], [DELETE_STACK], [DELETE_LISTED] = (
     [each for each in BLOCKS if command in each] for command in ("list-imports", "list-stack-resources", "sam delete", "delete-table")
 )
-[DELETE_FAILED] = (each for each in BLOCKS if "delete-stack" in each)
 # Some builds of the AWS CLI ignore the variable.
 AWS = 'aws() { command aws --endpoint-url "$AWS_ENDPOINT_URL" "$@"; }\n'
 # The type of CDK's tables.
@@ -62,7 +61,7 @@ class Deletion(unittest.TestCase):
         # Otherwise, sam asks the network for its newest version.
         (emulator.folder / "metadata.json").write_text(json.dumps({"lastVersionCheck": time.time()}))
         offline = {"__SAM_CLI_APP_DIR": str(emulator.folder), "SAM_CLI_TELEMETRY": "0"}
-        self.environment = own | variables(emulator.endpoint) | offline | {"PATH": path}
+        self.environment = own | variables(emulator.endpoint) | offline | {"PATH": path, "email": "ann@example.com"}
 
     def paste(self, commands, stage):
         """Runs a block of the page for a stage, and answers each question with yes."""
@@ -138,8 +137,12 @@ class Deletion(unittest.TestCase):
         self.assertEqual(self.aws["cloudformation"].describe_stacks(StackName="shop-dev")["Stacks"][0]["StackStatus"], "ROLLBACK_COMPLETE")
 
         template.write_text(right)
-        self.succeed(DELETE_FAILED, "shop-dev")
+        self.assertTrue(of_kind(self.existing(), "table"))
+        self.succeed(LIST, "shop-dev")
+        self.succeed(DELETE_STACK, "shop-dev")
+        printed = self.paste(DELETE_LISTED, "shop-dev").stdout
 
+        self.assertEqual(of_kind(self.existing(), "table"), set(), printed)
         self.assertTrue(of_kind(self.deploy("shop-dev"), "table"))
 
     def test_an_importer_is_found_before_a_refused_deletion_takes_the_files(self):

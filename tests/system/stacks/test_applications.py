@@ -43,9 +43,10 @@ class Applications(unittest.TestCase):
         cls.stages = [cls.apply(stack.deploy, name, TEMPLATE) for name in ("dev", "prod")]
 
     @classmethod
-    def apply(cls, operation, name, text):
+    def apply(cls, operation, name, text, parameters=None, aws=None):
         (cls.folder / "template.yaml").write_text(text)
-        return operation(cls.aws, name, Template.read(cls.folder / "template.yaml"), Binaries(cls.folder, cls.folder), {})
+        template = Template.read(cls.folder / "template.yaml")
+        return operation(aws or cls.aws, name, template, Binaries(cls.folder, cls.folder), parameters or {})
 
     def ids(self, names, *kinds):
         found = stack.resources(self.aws, names.stack)
@@ -98,7 +99,7 @@ class Applications(unittest.TestCase):
     def test_the_stack_gives_the_operator_its_permissions_and_takes_them_back(self):
         iam, role = self.aws["iam"], {"RoleName": "person"}
         iam.create_role(**role, AssumeRolePolicyDocument="{}")
-        names = self.apply(stack.deploy, "attached", TEMPLATE.replace("Default: ''", "Default: person"))
+        names = self.apply(stack.deploy, "attached", TEMPLATE, {"OperatorRoleName": "person"})
         self.assertEqual(len(iam.list_attached_role_policies(**role)["AttachedPolicies"]), 2)
         [name] = iam.list_role_policies(**role)["PolicyNames"]
         inline = json.dumps(iam.get_role_policy(**role, PolicyName=name)["PolicyDocument"], separators=(",", ":"))
@@ -111,7 +112,7 @@ class Applications(unittest.TestCase):
     def test_a_role_has_room_for_the_operator_of_8_fifo_consumers(self):
         iam, role = self.aws["iam"], {"RoleName": "orderly"}
         iam.create_role(**role, AssumeRolePolicyDocument="{}")
-        self.apply(stack.deploy, "ordered", TEMPLATE.replace("Default: ''", "Default: orderly").replace("Fifo: 'false'", "Fifo: 'true'"))
+        self.apply(stack.deploy, "ordered", TEMPLATE.replace("Fifo: 'false'", "Fifo: 'true'"), {"OperatorRoleName": "orderly"})
         [name] = iam.list_role_policies(**role)["PolicyNames"]
         inline = json.dumps(iam.get_role_policy(**role, PolicyName=name)["PolicyDocument"], separators=(",", ":"))
         self.assertEqual(inline.count(".fifo"), 2)
@@ -283,7 +284,25 @@ class Applications(unittest.TestCase):
     def test_what_holds_events_outlives_the_stack_but_does_not_block_a_rollback(self):
         for name, resource in Template.read(STARTER / "template.yaml").resources("AWS::DynamoDB::Table", "AWS::SQS::Queue"):
             if name != "OutboxRelayDlq":  # which has only positions in the stream
-                # FIFO queues can get events during an update that then rolls back.
-                kept = "Retain" if name.startswith("Fifo") else "RetainExceptOnCreate"
+                # Tables and FIFO queues can get events during an update that then rolls back.
+                kept = "Retain" if name.startswith("Fifo") or name.endswith("Table") else "RetainExceptOnCreate"
                 self.assertEqual((resource["DeletionPolicy"], resource["UpdateReplacePolicy"]), (kept, "Retain"), name)
-                self.assertNotIn("DeletionProtectionEnabled", resource["Properties"], name)
+
+    def test_one_parameter_protects_every_table_by_default(self):
+        text = TEMPLATE.replace("Timers: 'false'", "Timers: 'true'")
+        for operation, parameters, expected in ((stack.deploy, {}, True), (stack.update, {"DeletionProtection": "false"}, False)):
+            tables = self.apply(operation, "protected", text, parameters).tables.values()
+            found = [self.aws["dynamodb"].describe_table(TableName=each)["Table"]["DeletionProtectionEnabled"] for each in tables]
+            self.assertEqual(found, [expected] * 7)
+
+    def test_another_account_than_the_emulators_must_say_who_gets_the_alarms(self):
+        session, endpoint = boto3.Session("111122223333", SECRET_ACCESS_KEY, region_name=REGION), self.aws["sns"].meta.endpoint_url
+        aws = {service: session.client(service, endpoint_url=endpoint) for service in ("s3", "sns", "cloudformation")}
+        self.assertRaisesRegex(ClientError, "Set AlarmEmail", self.apply, stack.deploy, "silent", TEMPLATE, aws=aws)
+
+        for operation, address, expected in ((stack.deploy, "ann@example.com", ["ann@example.com"]), (stack.update, "none", [])):
+            topic = self.apply(operation, "alarmed", TEMPLATE, {"AlarmEmail": address}, aws).topics["alarm"]
+            subscriptions = aws["sns"].list_subscriptions_by_topic(TopicArn=topic)["Subscriptions"]
+            self.assertEqual([each["Endpoint"] for each in subscriptions], expected)
+            name = aws["sns"].get_topic_attributes(TopicArn=topic)["Attributes"]["DisplayName"]
+            self.assertEqual(name == "no-subscriber-needed", address == "none")

@@ -18,7 +18,8 @@ PACKAGE = Path(__file__).resolve().parents[1]
 RULES = (PACKAGE / "rules", PACKAGE.parents[1] / "check")
 # Mistakes in the syntax, in dependencies and in the parameters of nested stacks. With other findings, the project can still run.
 FATAL = ("E0000", "E3004", "E3005", "E9127", "E9138")
-ERROR = re.compile(r":\d+: E\d+ ")  # in a finding, which can also be a warning
+# What fails `make lint`. The three warnings are about lost events too.
+ERROR = re.compile(r":\d+: (E\d+|W9122|W9131|W9132) ")
 WRONG_SHAPE = (AttributeError, TypeError, KeyError)  # what reading a half-written resource raises
 LENGTH = 400
 

@@ -18,6 +18,7 @@ from . import (
     metrics,
     openapi,
     resource_settings,
+    retained,
     sns_attributes,
     sns_filters,
     sns_groups,
@@ -42,6 +43,7 @@ if __name__ == "__main__":
     sns_sizes.install()
     template_urls.install()
     change_sets.install()
+    retained.install()
     if os.environ.get("JOURNAL"):
         development.install()
         wrong_keys.install()

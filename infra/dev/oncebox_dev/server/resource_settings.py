@@ -20,11 +20,16 @@ def install() -> None:
 
 
 def _create_table(original: Original, logical_id: str, properties: Json, stack: str) -> tuple[str, Json]:
-    return _with_ttl(original(logical_id, properties, stack), properties)
+    return _with_ttl(original(logical_id, _with_boolean(properties), stack), properties)
 
 
 def _update_table(original: Original, name: str, old: Json, new: Json, *more: Any) -> tuple[str, Json]:
-    return _with_ttl(original(name, old, new, *more), new)
+    return _with_ttl(original(name, _with_boolean(old), _with_boolean(new), *more), new)
+
+
+def _with_boolean(properties: Json) -> Json:
+    """MiniStack would store the text of a parameter, which the clients for Rust cannot read, and take `'false'` for true."""
+    return properties | {"DeletionProtectionEnabled": str(properties.get("DeletionProtectionEnabled")).lower() == "true"}
 
 
 def _with_ttl(table: tuple[str, Json], properties: Json) -> tuple[str, Json]:

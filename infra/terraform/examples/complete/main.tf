@@ -45,6 +45,16 @@ module "timers" {
 
 resource "aws_sns_topic" "alarms" {
   name = "${var.name}-alarms"
+  # With the first display name, `oncebox doctor` only warns if the topic has no subscription.
+  display_name = var.alarm_email == "none" ? "no-subscriber-needed" : "alarms"
+}
+
+resource "aws_sns_topic_subscription" "alarms" {
+  count = var.alarm_email == "none" ? 0 : 1
+
+  topic_arn = aws_sns_topic.alarms.arn
+  protocol  = "email"
+  endpoint  = var.alarm_email
 }
 
 resource "aws_dynamodb_table" "business" {

@@ -35,9 +35,13 @@ variable "operator_role_arn" {
 }
 
 variable "keep_days" {
-  description = "Days to keep published outbox rows for replays."
+  description = "Days to keep published outbox rows for replays. With 0, a lost event can be neither found nor sent again."
   type        = number
-  default     = 0
+}
+
+variable "alarm_email" {
+  description = "The mail address that gets the alarms, or none."
+  type        = string
 }
 
 variable "environment" {

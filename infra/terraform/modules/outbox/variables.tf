@@ -143,9 +143,9 @@ variable "fifo" {
 }
 
 variable "keep_days" {
-  description = "Days to keep published rows for replays."
+  description = "Days to keep published rows for replays. With 0, a lost event can be neither found nor sent again."
   type        = number
-  default     = 0
+  nullable    = false
 
   validation {
     condition     = var.keep_days >= 0 && var.keep_days <= 3650 && floor(var.keep_days) == var.keep_days
