@@ -99,8 +99,8 @@ impl History {
 
     pub(crate) fn report(&self) -> String {
         let fold = |same: &[String]| match same {
-            [line] => line.clone(),
-            _ => format!("{} ({} times)", same[0], same.len()),
+            [line, _, ..] => format!("{line} ({} times)", same.len()),
+            _ => same.concat(),
         };
         let mut lines: Vec<String> = self.lines.borrow().chunk_by(String::eq).map(fold).collect();
         if lines.len() > FIRST_LINES + LAST_LINES {
