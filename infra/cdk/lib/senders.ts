@@ -33,6 +33,11 @@ export class Senders {
     }
   }
 
+  /** The roles that this construct admits so far. */
+  roles(): (iam.IRole | string)[] {
+    return [...this.publishers(), ...withOwnRoles(this.scope, this.arns)];
+  }
+
   /**
    * Admits an operator, and returns what gets its permissions. This stack depends on the stacks of its senders, so the permissions of
    * such a role must be in a policy of this stack.
@@ -46,10 +51,6 @@ export class Senders {
     // Several stacks can have one operator, whose policies must differ in their names.
     const policyName = `oncebox-${stack.node.addr}`;
     return (stack.node.tryFindChild(id) as iam.Policy | undefined) ?? new iam.Policy(stack, id, { policyName, roles: [role] });
-  }
-
-  private roles(): (iam.IRole | string)[] {
-    return [...this.publishers(), ...withOwnRoles(this.scope, this.arns)];
   }
 
   private protect(to: Target): void {
