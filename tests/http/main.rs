@@ -7,6 +7,7 @@ mod consumer;
 mod crashes;
 mod delivery;
 mod encoding;
+mod error_texts;
 mod mistakes;
 mod network;
 mod reasons;

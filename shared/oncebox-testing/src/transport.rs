@@ -9,7 +9,7 @@ use oncebox::http::{Response, Transport, TransportError};
 use crate::invocation;
 
 const NO_DYNAMODB: &str = concat!(
-    r#"{"__type": "UnsupportedOperationException", "message": "an SDK client cannot reach the tables of the test kit; "#,
+    r#"{"__type": "AccessDeniedException", "message": "an SDK client cannot reach the tables of the test kit; "#,
     r#"use Reads and Table, or script the response of the provider AWS"}"#,
 );
 

@@ -8,6 +8,7 @@ use std::panic::{UnwindSafe, catch_unwind};
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use serde_path_to_error::Segment;
 
@@ -81,8 +82,8 @@ fn describe<'a, E: DeserializeOwned>(data: &str, reader: impl serde_json::de::Re
     let message = error.inner().to_string();
     // The key of a flattened map looks like a field, but is payload. Serde has it in the path only for an error of syntax.
     let is_field = |parent: &[Segment], key: &str| {
-        expected_at::<E>(parent).is_some_and(|kind| kind.starts_with("struct "))
-            && (error.inner().is_data() || is_own_field::<E>(parent, key))
+        expected_at::<E>(data, parent).is_some_and(|kind| kind.starts_with("struct "))
+            && (error.inner().is_data() || is_own_field::<E>(data, parent, key))
     };
     let place = |path: &[Segment]| masked_place(path, is_field);
     let named_field = |start| Some(Segment::Map { key: field_after(start, &message)?.to_owned() });
@@ -102,16 +103,18 @@ fn describe<'a, E: DeserializeOwned>(data: &str, reader: impl serde_json::de::Re
     if let Some(field) = named_field(MISSING) {
         let problem = format!("{} has no `{field}`", place(&path));
         path.push(field);
-        let kind = expected_at::<E>(&path).map(|kind| format!(", which must be {kind}"));
+        let kind = expected_at::<E>(data, &path).map(|kind| format!(", which must be {kind}"));
         return Some(problem + &kind.unwrap_or_default());
     }
     if message.starts_with("unknown field `") {
         path.pop();
         return Some(format!("{} has a field that the type does not allow", place(&path)));
     }
-    Some(match expectation(&message).or_else(|| expected_at::<E>(&path)) {
+    Some(match expectation(&message).or_else(|| expected_at::<E>(data, &path)) {
         // With `flatten` or `tag`, serde reads an object first, and then no longer knows the field.
-        Some(kind) if expected_at::<E>(&path).is_some_and(|outer| !kind.starts_with(&outer) && is_object(&outer)) => {
+        Some(kind)
+            if expected_at::<E>(data, &path).is_some_and(|outer| !kind.starts_with(&outer) && is_object(&outer)) =>
+        {
             let (field, kind) = match find_wrong_field::<E>(data, &path) {
                 Some((name, kind)) => (format!("a field `{name}`"), kind),
                 None => ("a field".to_owned(), kind),
@@ -203,25 +206,38 @@ fn masked_place(path: &[Segment], is_field: impl Fn(&[Segment], &str) -> bool) -
 /// Returns whether the struct at `parent` declares `key`. With a flattened map, a struct takes other keys too.
 ///
 /// It sends the key twice. For a field, the struct refuses the first value at once, or else the second key.
-fn is_own_field<E: DeserializeOwned>(parent: &[Segment], key: &str) -> bool {
+fn is_own_field<E: DeserializeOwned>(data: &str, parent: &[Segment], key: &str) -> bool {
     let twice = format!("{{{0}:true,{0}:true}}", json!(key));
-    let document = parent.iter().rfold(twice, |inner, segment| match segment {
-        Segment::Map { key } | Segment::Enum { variant: key } => format!("{{{}:{inner}}}", json!(key)),
-        _ => format!("[{inner}]"),
-    });
+    let Some(document) = document_with(&twice, parent, Some(data)) else { return false };
     serde_path_to_error::deserialize::<_, E>(&mut serde_json::Deserializer::from_str(&document)).is_err_and(|error| {
         error.path().iter().len() > parent.len() || error.inner().to_string().starts_with(DUPLICATE)
     })
 }
 
 /// Returns what `E` expects at `path`. Hardly any type accepts both a boolean and a number.
-fn expected_at<E: DeserializeOwned>(path: &[Segment]) -> Option<String> {
-    [json!(true), json!(0)].into_iter().find_map(|wrong| {
-        let document = path.iter().rfold(wrong, |inner, segment| match segment {
-            Segment::Map { key } | Segment::Enum { variant: key } => Value::from_iter([(key.as_str(), inner)]),
-            _ => Value::Array(vec![inner]),
-        });
-        expectation(&serde_json::from_value::<E>(document).err()?.to_string())
+fn expected_at<E: DeserializeOwned>(data: &str, path: &[Segment]) -> Option<String> {
+    ["true", "0"].into_iter().find_map(|wrong| {
+        let document = document_with(wrong, path, Some(data))?;
+        expectation(&serde_json::from_str::<E>(&document).err()?.to_string())
+    })
+}
+
+/// Returns JSON that has `value` at `path`. Each element of a tuple has its own type, so an array keeps the earlier elements that it
+/// has in `data`, which have fitted.
+fn document_with(value: &str, path: &[Segment], data: Option<&str>) -> Option<String> {
+    let Some((segment, rest)) = path.split_first() else { return Some(value.to_owned()) };
+    Some(match segment {
+        Segment::Map { key } | Segment::Enum { variant: key } => {
+            let members: Option<HashMap<String, &RawValue>> = data.and_then(|data| serde_json::from_str(data).ok());
+            let member = members.and_then(|members| Some(members.get(key).copied()?.get()));
+            format!("{{{}:{}}}", json!(key), document_with(value, rest, member)?)
+        }
+        Segment::Seq { index } => {
+            let elements: Vec<&RawValue> = serde_json::from_str(data?).ok()?;
+            let earlier: String = elements.get(..*index)?.iter().flat_map(|element| [element.get(), ","]).collect();
+            format!("[{earlier}{}]", document_with(value, rest, elements.get(*index).map(|element| element.get()))?)
+        }
+        Segment::Unknown => format!("[{}]", document_with(value, rest, None)?),
     })
 }
 
@@ -334,6 +350,17 @@ mod tests {
         ] {
             assert!(found.as_ref().unwrap().starts_with(&format!("the field `{place}` ")), "{found:?}");
         }
+    }
+
+    #[test]
+    fn the_key_of_a_map_in_a_tuple_is_hidden() {
+        type Pair = (Line, HashMap<String, u64>);
+        let pair = r#"[{"is_gift":true},{"SECRET":"1"}]"#;
+        assert_eq!(explain::<Pair>(pair).unwrap(), "the field `[1].*` must be u64");
+        assert_eq!(explain::<Vec<Pair>>(&format!("[{pair}]")).unwrap(), "the field `[0][1].*` must be u64");
+        // Serde also reads a struct from an array.
+        let as_array = r#"["a", [{"is_gift":true}], {"SECRET":1}]"#;
+        assert_eq!(explain::<Order>(as_array).unwrap(), "the field `[2].*` must be struct Line");
     }
 
     #[test]

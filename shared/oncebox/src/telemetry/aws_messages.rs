@@ -1,10 +1,30 @@
 //! Which parts of AWS's error messages are free of the request's values.
 //!
-//! Validation errors can quote items, and signature errors quote credentials, so only known wordings are shown. DynamoDB's
+//! Validation errors can quote items, signature errors quote credentials, and a refused mail names its address, so only known wordings are shown. DynamoDB's
 //! wordings were compared with the responses that the project paritysuite/dynamodb-conformance recorded in 2026.
 
-/// Parts of the error codes whose messages can quote the request.
-const QUOTING_CODES: [&str; 6] = ["Validation", "Serialization", "Invalid", "Malformed", "Signature", "Token"];
+/// Parts of the error codes whose messages name only limits, tables and keys of KMS.
+const HARMLESS_CODES: [&str; 6] =
+    ["Throttl", "ThroughputExceeded", "RequestLimitExceeded", "TooManyRequests", "KMS", "Kms"];
+/// Parts of the error codes of a denied permission.
+const DENIALS: [&str; 2] = ["AccessDenied", "AuthorizationError"];
+/// The words before the resource of a denial, which can be data: the key of an object, a mail address or a phone number.
+const RESOURCE: &str = " on resource";
+/// The services whose resources are parts of a deployment.
+const DEPLOYED: [&str; 12] = [
+    "cloudformation",
+    "cloudwatch",
+    "dynamodb",
+    "events",
+    "iam",
+    "kms",
+    "lambda",
+    "logs",
+    "scheduler",
+    "secretsmanager",
+    "sns",
+    "sqs",
+];
 
 /// What DynamoDB puts before a reason, depending on the operation and the Region. After "2 validation errors detected", the
 /// second reason could be anything.
@@ -15,7 +35,7 @@ const INTRODUCTIONS: &[&str] = &[
     "One or more parameter values are not valid. ",
 ];
 
-/// The beginnings of reasons that name only attributes, placeholders, types, sizes and keys of KMS, up to a [quote](QUOTES).
+/// The beginnings of reasons that name only attributes, placeholders, types, sizes and parts of a deployment, up to a [quote](QUOTES).
 const KNOWN_REASONS: &[&str] = &[
     "A value specified for a secondary index key",
     "An number set",
@@ -24,6 +44,8 @@ const KNOWN_REASONS: &[&str] = &[
     "Attempting to store more than 38",
     "Binary sets should not be empty",
     "Cannot update attribute",
+    "Event bus ",
+    "Function not found",
     "Invalid ConditionExpression",
     "Invalid FilterExpression",
     "Invalid KeyConditionExpression",
@@ -36,13 +58,21 @@ const KNOWN_REASONS: &[&str] = &[
     "Number overflow",
     "Number underflow",
     "Query condition missed key schema element",
+    "Requested resource not found",
+    "Secrets Manager can't find",
     "Supplied AttributeValue",
     "The AttributeValue for a key attribute",
+    "The conditional request failed",
     "The document path provided",
     "The parameter cannot be converted to a numeric value",
     "The provided expression",
     "The provided key element",
+    "The specified log group does not exist",
+    "The specified queue does not exist",
     "The table does not have the specified index",
+    "Topic does not exist",
+    "Transaction cancelled, please refer",
+    "Transaction is ongoing",
     "Transaction request cannot include multiple operations",
     "Type mismatch for",
     "Value at '",
@@ -78,8 +108,12 @@ pub(crate) fn without_values<'a>(code: &str, message: &'a str) -> Option<&'a str
     if let Some(explanation) = about_credentials(code) {
         return Some(explanation);
     }
-    if !QUOTING_CODES.iter().any(|part| code.contains(part)) {
+    let has = |parts: &[&str]| parts.iter().any(|part| code.contains(part));
+    if has(&HARMLESS_CODES) {
         return Some(message);
+    }
+    if has(&DENIALS) {
+        return Some(without_data_as_resource(message));
     }
     let reason =
         INTRODUCTIONS.iter().fold(message, |rest, introduction| rest.strip_prefix(introduction).unwrap_or(rest));
@@ -88,6 +122,12 @@ pub(crate) fn without_values<'a>(code: &str, message: &'a str) -> Option<&'a str
     }
     let quote = QUOTES.iter().filter_map(|words| Some(message.find(words)? + words.len())).min();
     message.get(..quote.unwrap_or(message.len()))
+}
+
+fn without_data_as_resource(denial: &str) -> &str {
+    let Some((action, resource)) = denial.split_once(RESOURCE) else { return denial };
+    let service = resource.split_once("arn:").and_then(|(_, arn)| arn.split(':').nth(1));
+    if service.is_some_and(|service| DEPLOYED.contains(&service)) { denial } else { action }
 }
 
 #[cfg(test)]
@@ -103,6 +143,20 @@ mod tests {
             "Item size to update has exceeded the maximum allowed size",
         ] {
             assert_eq!(without_values("ValidationException", message), Some(message));
+        }
+    }
+
+    #[test]
+    fn a_denial_names_its_resource_unless_that_can_be_data() {
+        const ACTION: &str = "User: arn:aws:sts::1:x is not authorized to perform: a:B";
+        for (resource, is_shown) in [
+            ("arn:aws:dynamodb:eu-central-1:1:table/orders because no policy allows it", true),
+            ("arn:aws:ses:eu-central-1:1:identity/ann@example.com", false),
+            (r#""arn:aws:s3:::invoices/ann.pdf""#, false),
+            ("+15550100", false),
+        ] {
+            let denial = format!("{ACTION} on resource: {resource}");
+            assert_eq!(without_values("AccessDenied", &denial), Some(if is_shown { &denial } else { ACTION }));
         }
     }
 

@@ -7,13 +7,19 @@ use aws_sdk_dynamodb::error::ErrorMetadata;
 
 use super::aws_messages::{about_credentials, without_values};
 
+/// The name of the request's id in the SDK's [`ErrorMetadata`].
+const REQUEST_ID: &str = "aws_request_id";
+/// What precedes the URL at the end of reqwest's messages.
+const URL_OF_REQWEST: &str = " for url (";
+
 /// Formats an error and its sources in one line, without payload.
 ///
-/// Parser and AWS validation errors can include the input they rejected. For `serde_json`, `serde_dynamo` and `reqwest`
-/// errors (feature `http`), the result has only the error kind, the position and the HTTP status. AWS SDK errors keep
-/// their code and request id, but their message only if it cannot quote values. Every other error keeps its own
-/// message, so do not put payload into the `Display` of your error types, or hide one of the types above behind
-/// `#[error(transparent)]`.
+/// Parsers and AWS services can quote the input that they have refused. For `serde_json`, `serde_dynamo` and `reqwest`
+/// errors (feature `http`), the result has only the error kind, the position and the HTTP status. The errors of every AWS SDK keep
+/// their code and request id, but their message only if it is known to hold no data, as for a denied permission.
+///
+/// Every other error keeps its own message, without what serde has quoted in it and without reqwest's URL. So do not put
+/// payload into the `Display` of your error types.
 ///
 /// # Examples
 /// ```
@@ -25,21 +31,8 @@ use super::aws_messages::{about_credentials, without_values};
 /// ```
 #[must_use]
 pub fn redacted_message(error: &(dyn Error + 'static)) -> String {
-    let mut text = String::new();
-    let mut next = Some(error);
-    while let Some(error) = next {
-        if !text.is_empty() {
-            text.push_str(": ");
-        }
-        if let Some(response) = aws_response(error).filter(|response| response.code().is_some()) {
-            // The source repeats the service's message unredacted.
-            text.push_str(&aws_message(response));
-            break;
-        }
-        text.push_str(&with_redacted_sources(error));
-        next = error.source();
-    }
-    text
+    let messages = chain(error).filter(|&error| !forwards_aws_response(error)).map(message_of);
+    Vec::from_iter(messages).join(": ")
 }
 
 /// Implements `Debug` with [`redacted_message`], for error types whose sources can include payload.
@@ -76,13 +69,16 @@ pub(crate) fn redacted_name(name: &str) -> String {
     if is_code { format!("{name:?}") } else { "<redacted name>".to_owned() }
 }
 
-/// Formats one error, whose message can repeat those of its sources, as `#[error("invalid: {0}")]` does.
-fn with_redacted_sources(error: &(dyn Error + 'static)) -> String {
-    iter::successors(error.source(), |&source| source.source()).fold(message_of(error), |message, source| match source
-        .to_string()
-    {
-        raw if raw.is_empty() => message,
-        raw => message.replace(&raw, &aws_response(source).map_or_else(|| message_of(source), aws_message)),
+fn chain<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    iter::successors(Some(error), |&error| error.source())
+}
+
+/// Returns whether `error` is an SDK's error of an operation, which adds nothing to its source.
+fn forwards_aws_response(error: &(dyn Error + 'static)) -> bool {
+    error.source().is_some_and(|source| {
+        let text = error.to_string();
+        (text.starts_with("unhandled error (") && source.is::<ErrorMetadata>())
+            || (text == source.to_string() && modelled_aws_message(source).is_some())
     })
 }
 
@@ -92,7 +88,7 @@ fn message_of(error: &(dyn Error + 'static)) -> String {
         return json_message(json);
     }
     if let Some(response) = error.downcast_ref::<ErrorMetadata>() {
-        return aws_message(response);
+        return aws_message(response.code(), response.message(), response.extra(REQUEST_ID));
     }
     if let Some(io) = error.downcast_ref::<std::io::Error>() {
         return io.get_ref().map_or_else(|| io.to_string(), |inner| message_of(inner));
@@ -109,57 +105,52 @@ fn message_of(error: &(dyn Error + 'static)) -> String {
     if error.is::<jiff::Error>() {
         return "the text is not a valid time".to_owned();
     }
-    error.to_string()
+    if let Some(message) = modelled_aws_message(error) {
+        return message;
+    }
+
+    // A message can repeat those of its sources, as `#[error("invalid: {0}")]` does.
+    let text = chain(error).skip(1).fold(error.to_string(), |text, source| match source.to_string() {
+        raw if !raw.is_empty() && text.contains(&raw) => text.replace(&raw, &message_of(source)),
+        _ => text,
+    });
+    // `#[error(transparent)]` hides the type of an error, and keeps its text.
+    let text = text.split(URL_OF_REQWEST).next().unwrap_or_default();
+    without_serdes_quote(text).or_else(|| hidden_json_message(error, text)).unwrap_or_else(|| text.to_owned())
 }
 
-/// Returns code and message of the service's response, if `error` is an SDK operation error that can quote items or
-/// messages. It must list every operation that the library calls.
-fn aws_response<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a ErrorMetadata> {
-    macro_rules! response_of {
-        ($($operation:path),+ $(,)?) => {
-            $(if let Some(error) = error.downcast_ref::<$operation>() {
-                return Some(error.meta());
-            })+
-        };
+/// Formats an error that an AWS service declares, such as `MessageRejected`, or one that hides it.
+///
+/// Each of these errors has its own type, in a crate that the library does not know. They have only their `Debug` in common, which
+/// shows their [`ErrorMetadata`]. Their `Display` is a name, a colon and the service's message.
+fn modelled_aws_message(error: &(dyn Error + 'static)) -> Option<String> {
+    if error.source().is_some() {
+        return None;
     }
-    use aws_sdk_dynamodb::operation as dynamodb;
-    response_of!(
-        dynamodb::batch_get_item::BatchGetItemError,
-        dynamodb::batch_write_item::BatchWriteItemError,
-        dynamodb::delete_item::DeleteItemError,
-        dynamodb::get_item::GetItemError,
-        dynamodb::put_item::PutItemError,
-        dynamodb::query::QueryError,
-        dynamodb::scan::ScanError,
-        dynamodb::transact_get_items::TransactGetItemsError,
-        dynamodb::transact_write_items::TransactWriteItemsError,
-        dynamodb::update_item::UpdateItemError,
-    );
-    #[cfg(any(feature = "consumer", feature = "relay"))]
-    {
-        use aws_sdk_sqs::operation as sqs;
-        response_of!(
-            sqs::change_message_visibility::ChangeMessageVisibilityError,
-            sqs::change_message_visibility_batch::ChangeMessageVisibilityBatchError,
-            sqs::delete_message::DeleteMessageError,
-            sqs::delete_message_batch::DeleteMessageBatchError,
-            sqs::receive_message::ReceiveMessageError,
-            sqs::send_message::SendMessageError,
-            sqs::send_message_batch::SendMessageBatchError,
-        );
-    }
-    #[cfg(feature = "relay")]
-    {
-        use aws_sdk_eventbridge::operation::{describe_event_bus::DescribeEventBusError, put_events::PutEventsError};
-        use aws_sdk_sns::operation as sns;
-        response_of!(
-            sns::publish::PublishError,
-            sns::publish_batch::PublishBatchError,
-            PutEventsError,
-            DescribeEventBusError
-        );
-    }
-    None
+    let debug = format!("{error:?}");
+    let (_, metadata) = debug.split_once("meta: ErrorMetadata { code: ")?;
+    let quoted_after = |start: &str| metadata.split_once(start)?.1.split('"').next();
+    let code = metadata.strip_prefix("Some(\"").and_then(|rest| rest.split('"').next());
+
+    let text = error.to_string();
+    let message = text.split_once(": ").map(|(_, message)| message);
+    Some(aws_message(code, message, quoted_after(&format!("\"{REQUEST_ID}\": \""))))
+}
+
+/// Removes the data from one of serde's own messages, such as `invalid type: string "4111", expected u64`.
+fn without_serdes_quote(text: &str) -> Option<String> {
+    let starts = ["invalid type: ", "invalid value: ", "unknown variant `", "unknown field `"];
+    let (position, start) = starts.iter().filter_map(|start| Some((text.find(start)?, start))).min()?;
+    let (before, quoting) = text.split_at(position);
+    let end = [", expected ", ", there are no "].iter().filter_map(|end| quoting.rfind(end)).max()?;
+    Some([before, start.trim_end_matches([':', ' ', '`']), quoting.get(end..)?].concat())
+}
+
+/// Formats an error that hides one of `serde_json`, whose text a user's deserializer can have written.
+fn hidden_json_message(error: &(dyn Error + 'static), text: &str) -> Option<String> {
+    let (line, column) = text.rsplit_once(" at line ")?.1.split_once(" column ")?;
+    let is_of_serde_json = format!("{error:?}").contains(&format!("\", line: {line}, column: {column})"));
+    is_of_serde_json.then(|| format!("the JSON cannot be read (line {line}, column {column})"))
 }
 
 /// Leaves out the URL, which can hold a key.
@@ -188,14 +179,13 @@ fn json_message(error: &serde_json::Error) -> String {
     format!("{kind} (line {}, column {})", error.line(), error.column())
 }
 
-fn aws_message(response: &ErrorMetadata) -> String {
-    let code = response.code().unwrap_or("no code");
-    let message = match response.message() {
+fn aws_message(code: Option<&str>, message: Option<&str>, request: Option<&str>) -> String {
+    let code = code.unwrap_or("no code");
+    let message = match message {
         Some(message) => without_values(code, message).unwrap_or("message redacted"),
         None => about_credentials(code).unwrap_or("no message"),
     };
-    let request = response.extra("aws_request_id").unwrap_or("unknown");
-    format!("{code}: {message} (request {request})")
+    format!("{code}: {message} (request {})", request.unwrap_or("unknown"))
 }
 
 #[cfg(test)]
