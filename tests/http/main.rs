@@ -14,4 +14,5 @@ mod reasons;
 mod refusals;
 mod results;
 mod sdk_defaults;
+mod sdk_requests;
 mod states;

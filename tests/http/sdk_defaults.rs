@@ -61,7 +61,7 @@ async fn configurations() -> [(&'static str, SdkConfig); 4] {
     ]
 }
 
-fn signed_in(config: &SdkConfig) -> SdkConfig {
+pub(crate) fn signed_in(config: &SdkConfig) -> SdkConfig {
     let credentials = aws_config(ScriptedTransport::default()).credentials_provider().unwrap();
     config.to_builder().region(Region::new("eu-central-1")).credentials_provider(credentials).build()
 }
@@ -124,19 +124,21 @@ fn with_slow_responses(config: &SdkConfig) -> (SdkConfig, ScriptedTransport) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_request_is_sent_once_with_an_own_configuration_or_a_longer_attempt_timeout() {
-    let (ours, timeouts, long) = (oncebox::aws::config().await, TimeoutConfig::builder, Duration::from_secs(30));
-    for (name, config, own, expected) in [
-        ("own configuration", &latest().load().await, timeouts(), 1),
-        ("longer attempts", &ours, timeouts().operation_attempt_timeout(long), 1),
-        ("other timeouts", &ours, timeouts().operation_timeout(long).read_timeout(long), 3),
-        ("unchanged", &ours, timeouts(), 3),
-    ] {
-        let (config, aws) = with_slow_responses(config);
-        let config = aws_sdk_dynamodb::config::Builder::from(&config).timeout_config(own.build()).build();
-        let result = aws_sdk_dynamodb::Client::from_conf(config).update_item().table_name("points").send().await;
-        assert_eq!((aws.requests().len(), result.is_ok()), (expected, expected == 1), "{name}");
+async fn a_slow_request_of_another_client_is_sent_once_in_the_kit_as_on_lambda() {
+    for config in [oncebox::aws::config().await, aws_config(ScriptedTransport::default())] {
+        let (config, aws) = with_slow_responses(&config);
+        Service::DynamoDb.write(config).await.unwrap();
+        assert_eq!(aws.requests().len(), 1);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_store_keeps_a_timeout_that_its_client_has() {
+    let (config, aws) = with_slow_responses(&oncebox::aws::config().await);
+    let longer = TimeoutConfig::builder().operation_attempt_timeout(Duration::from_secs(30)).build();
+    let store = DynamoStore::new(aws_sdk_dynamodb::Client::new(&config.into_builder().timeout_config(longer).build()));
+    store.get("points", [("id".to_owned(), text("a"))].into()).await.unwrap();
+    assert_eq!(aws.requests().len(), 1);
 }
 
 #[test]

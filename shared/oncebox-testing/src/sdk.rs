@@ -7,10 +7,11 @@ use aws_smithy_runtime_api::client::http::{HttpConnector, HttpConnectorFuture, S
 use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse};
 use aws_smithy_runtime_api::client::result::ConnectorError;
 use aws_types::SdkConfig;
+use oncebox::call::watched_by_calls;
 use oncebox::http::{Transport, TransportError};
 
 /// Returns a configuration with which every AWS SDK client sends its requests to `transport`, for handlers that return
-/// a [`ClientCall`](oncebox::call::ClientCall). It has the SDK's usual retries, so a test notices if they repeat a call.
+/// a [`ClientCall`](oncebox::call::ClientCall). Its clients retry as those of `env.aws()` do on Lambda.
 ///
 /// # Examples
 /// ```
@@ -30,7 +31,7 @@ pub fn aws_config(transport: impl Transport) -> SdkConfig {
         .region(Region::new("eu-central-1"))
         .credentials_provider(SharedCredentialsProvider::new(Credentials::new("test", "test", None, None, "test")))
         .retry_config(RetryConfig::standard())
-        .http_client(http_client_fn(move |_, _| connector.clone()))
+        .http_client(watched_by_calls(http_client_fn(move |_, _| connector.clone())))
         .build()
 }
 

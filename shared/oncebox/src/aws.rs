@@ -11,46 +11,35 @@
 
 #[cfg(feature = "relay")]
 use std::sync::Arc;
-use std::time::Duration;
 
 use aws_config::environment::EnvironmentVariableCredentialsProvider;
-use aws_config::stalled_stream_protection::StalledStreamProtectionConfig;
 use aws_config::timeout::TimeoutConfig;
 use aws_config::{BehaviorVersion, SdkConfig};
 
 use crate::dynamodb::{Database, DynamoStore};
-
-mod http;
+use crate::{aws_http, aws_timeouts};
 
 /// Loads the AWS configuration from the environment, including `AWS_ENDPOINT_URL`.
 ///
-/// This configuration is for oncebox's clients, and your other clients can keep theirs. It aborts an attempt after 5 s,
-/// because a dead connection must not use up the invocation.
-///
-/// **A client that you build from it repeats any request after those 5 s, even a write**, and makes three attempts in all.
-/// For slower requests, give the client a longer `operation_attempt_timeout`. Its other timeouts do not replace that one.
-/// `ClientCall::aws` is not affected, and sends one request.
-///
-/// The SDK's protection against stalled streams is disabled, so enable it for a client that streams, such as one for S3.
-/// A connection is not used again after 50 idle seconds.
+/// Your own clients can use it too. They wait for a response as long as the SDK's default does, and use no connection again after
+/// 50 idle seconds. The clients of oncebox abort an attempt after 5 s, unless the configuration has an `operation_attempt_timeout`.
 ///
 /// The SDK's behaviour version is `v2026_01_12`, so a newer SDK keeps the same retries and timeouts.
 pub async fn config() -> SdkConfig {
-    let timeouts = TimeoutConfig::builder()
-        .connect_timeout(http::CONNECT_TIMEOUT)
-        .operation_attempt_timeout(Duration::from_secs(5))
-        .build();
+    let timeouts = TimeoutConfig::builder().connect_timeout(aws_http::CONNECT_TIMEOUT).build();
+    let client = aws_http::client();
+    // The providers of credentials keep what the loader has.
     #[allow(deprecated, reason = "docs/decisions.md says how to raise the version")]
     let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12())
-        .timeout_config(timeouts)
-        // It measures the throughput of every request, but would abort a stalled one later than the timeout.
-        .stalled_stream_protection(StalledStreamProtectionConfig::disabled())
-        .http_client(http::client());
+        .timeout_config(aws_timeouts::timeouts(Some(&timeouts)))
+        .http_client(client.clone());
     if has_credentials(|name| std::env::var(name).ok()) {
         // The SDK's default chain finds them too, but it first creates all of its providers, which delays the start.
         loader = loader.credentials_provider(EnvironmentVariableCredentialsProvider::new());
     }
-    loader.load().await
+    #[cfg(feature = "http")]
+    let client = crate::call::watched_by_calls(client);
+    loader.load().await.into_builder().timeout_config(timeouts).http_client(client).build()
 }
 
 fn has_credentials(environment: impl Fn(&str) -> Option<String>) -> bool {

@@ -205,6 +205,9 @@
 pub mod aws;
 #[cfg(any(feature = "http", feature = "relay"))]
 mod aws_codes;
+#[cfg(any(feature = "aws", feature = "http"))]
+mod aws_http;
+mod aws_timeouts;
 #[cfg(feature = "http")]
 pub mod call;
 pub mod config;

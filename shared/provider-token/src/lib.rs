@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_config::SdkConfig;
-use aws_sdk_secretsmanager::Client;
+use aws_config::timeout::TimeoutConfig;
+use aws_sdk_secretsmanager::{Client, config};
 use futures::future::BoxFuture;
 use oncebox::consumer::HandlerError;
 use oncebox::http::HeaderMap;
@@ -19,6 +20,8 @@ use tokio::time::Instant;
 
 /// How long a token is used before it is read again. If the provider refuses it earlier, the message is retried.
 const REUSED_FOR: Duration = Duration::from_secs(5 * 60);
+/// A dead connection must not use up the invocation, and reading a secret is safe to repeat.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Source = dyn Fn() -> BoxFuture<'static, Result<String, HandlerError>> + Send + Sync;
 
@@ -41,7 +44,9 @@ impl ProviderToken {
     /// Reads the token from a secret, which is named by its ARN and contains nothing but the token.
     #[must_use]
     pub fn from_secret(aws: &SdkConfig, secret: &str) -> Self {
-        let (client, secret) = (Client::new(aws), Arc::<str>::from(secret));
+        let timeouts = TimeoutConfig::builder().operation_attempt_timeout(ATTEMPT_TIMEOUT).build();
+        let config = config::Builder::from(aws).timeout_config(timeouts).build();
+        let (client, secret) = (Client::from_conf(config), Arc::<str>::from(secret));
         Self::new(move || read_secret(client.clone(), Arc::clone(&secret)))
     }
 
@@ -134,6 +139,23 @@ mod tests {
             assert!(token.clone().headers().await.is_err());
         }
         assert_eq!(reads.load(Ordering::Relaxed), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_gives_up_on_a_socket_that_hangs() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let keys = config::SharedCredentialsProvider::new(config::Credentials::new("test", "test", None, None, "test"));
+        let aws = SdkConfig::builder()
+            .behavior_version(config::BehaviorVersion::latest())
+            .region(config::Region::new("eu-central-1"))
+            .credentials_provider(keys)
+            .endpoint_url(format!("http://{}", silent.local_addr().unwrap()))
+            .retry_config(config::retry::RetryConfig::disabled())
+            .timeout_config(TimeoutConfig::builder().disable_connect_timeout().disable_read_timeout().build());
+        let token = ProviderToken::from_secret(&aws.build(), "secret");
+
+        let error = tokio::time::timeout(2 * ATTEMPT_TIMEOUT, token.headers()).await.unwrap().unwrap_err();
+        assert!(error.to_string().contains("timed out") && !error.is_permanent(), "{error}");
     }
 
     #[tokio::test]

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_config::retry::RetryConfig;
+use aws_config::stalled_stream_protection::StalledStreamProtectionConfig;
 use aws_config::timeout::TimeoutConfig;
 use aws_credential_types::provider::SharedCredentialsProvider;
 use oncebox::dynamodb::{Database, DynamoStore};
@@ -64,6 +65,8 @@ impl Aws {
         let timeouts = config.timeout_config().map(TimeoutConfig::to_builder).unwrap_or_default();
         let timeouts = timeouts.operation_attempt_timeout(REQUEST_TIMEOUT);
         let config = config.into_builder().credentials_provider(SharedCredentialsProvider::new(sign_in.clone()));
+        // It would abort a slow response long before the timeout.
+        let config = config.stalled_stream_protection(StalledStreamProtectionConfig::disabled());
         let config = config.timeout_config(timeouts.clone().build()).build();
         // Others in the account can use up the few searches per second that CloudWatch Logs accepts.
         let logs = aws_sdk_cloudwatchlogs::config::Builder::from(&config)

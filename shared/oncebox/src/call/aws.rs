@@ -1,22 +1,21 @@
 //! A call through an AWS SDK. All SDK crates share the types that are imported here from that of DynamoDB.
 
 use std::error::Error;
-use std::{io, iter};
 
-use aws_credential_types::provider::error::CredentialsError;
 use aws_sdk_dynamodb::config::retry::RetryConfig;
 use aws_sdk_dynamodb::config::timeout::TimeoutConfig;
 use aws_sdk_dynamodb::error::{BuildError, ProvideErrorMetadata, SdkError};
 use aws_types::SdkConfig;
 use aws_types::origin::Origin;
-use hyper_util::client::legacy::Error as HttpError;
 use serde::Serialize;
 
 use super::client::ClientCall;
 use super::connection::without_reuse;
 use super::error::CallError;
 use super::plan::{CONNECT_TIMEOUT, MAY_HAVE_RUN, OnUnknown};
+use super::sdk_requests::{SentRequests, was_not_sent, watched};
 use crate::aws_codes::Code;
+use crate::aws_http::unshared_client;
 use crate::telemetry::redacted_message;
 
 /// The error of [`ClientCall::aws`], into which `?` converts the errors of every AWS SDK.
@@ -32,10 +31,10 @@ pub struct AwsCallError(CallError);
 impl ClientCall {
     /// Calls an AWS operation that is [not idempotent](Self::not_idempotent), such as `SendEmail` of SES.
     ///
-    /// `call` gets a copy of `config` without retries and without idle connections. It must create its client from that
-    /// copy, and send one request.
+    /// `call` gets a copy of `config` without retries and without idle connections. Create the client from that copy.
     ///
-    /// A client from the consumer's state retries by itself, so the operation could happen twice.
+    /// With [`OnUnknown::Quarantine`], any error is unknown once one of the closure's requests may have taken effect. So make a second
+    /// request in the handler of another event.
     pub fn aws<F, Fut, O>(provider: impl Into<String>, config: &SdkConfig, on_unknown: OnUnknown, call: F) -> Self
     where
         F: FnOnce(SdkConfig) -> Fut + Send + 'static,
@@ -47,10 +46,11 @@ impl ClientCall {
         let mut builder = config.to_builder().retry_config(RetryConfig::disabled()).timeout_config(timeouts);
         // A client can replace retries of unknown origin with the default of its service, as that of DynamoDB does.
         builder.insert_origin("retry_config", Origin::shared_config());
-        // Without a shared HTTP client, each SDK client has a new pool.
-        builder.set_http_client(config.http_client().map(without_reuse));
-        let config = builder.build();
-        Self::not_idempotent(provider, on_unknown, || async move { call(config).await.map_err(|error| error.0) })
+        let client = without_reuse(config.http_client().unwrap_or_else(unshared_client));
+        Self::not_idempotent(provider, on_unknown, || async move {
+            let config = builder.http_client(watched(client, SentRequests::current())).build();
+            call(config).await.map_err(|error| error.0)
+        })
     }
 }
 
@@ -89,12 +89,4 @@ impl From<CallError> for AwsCallError {
     fn from(error: CallError) -> Self {
         Self(error)
     }
-}
-
-fn was_not_sent(error: &(dyn Error + 'static)) -> bool {
-    iter::successors(Some(error), |&error| error.source()).any(|source| {
-        source.is::<CredentialsError>()
-            || source.downcast_ref::<HttpError>().is_some_and(HttpError::is_connect)
-            || source.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
-    })
 }

@@ -12,6 +12,7 @@ use super::pending::PendingCall;
 use super::plan::{CallResult, CallSender, Idempotency, MAX_RESPONSE, OnUnknown, Plan, Target};
 use super::request::Request;
 use super::response::Response;
+use super::sdk_requests::SentRequests;
 use crate::effect::error::HandlerError;
 use crate::effect::{Effects, Reads};
 use crate::engine::Verdict;
@@ -82,15 +83,20 @@ impl ClientCall {
 
     /// Calls a provider that does not know idempotency keys. After a crash or an unknown outcome, `on_unknown` decides.
     ///
-    /// **Turn off the client's own retries**, which would repeat the call after a lost response. An AWS SDK needs
-    /// [`aws`](Self::aws) instead, because its DynamoDB client can retry in spite of `RetryConfig::disabled()`.
+    /// **Turn off the client's own retries**, which would repeat the call after a lost response. For an AWS SDK, use
+    /// [`aws`](Self::aws), which also knows the errors that are safe to retry. With [`OnUnknown::Quarantine`], a client from `env.aws()`
+    /// sends no request twice here either.
     pub fn not_idempotent<F, Fut, O>(provider: impl Into<String>, on_unknown: OnUnknown, call: F) -> Self
     where
         F: FnOnce() -> Fut + Send + 'static,
         Fut: Future<Output = Result<O, CallError>> + Send,
         O: Serialize,
     {
-        let function: ClientFunction = Box::new(|_input, _key| Box::pin(async move { call().await.map(response) }));
+        let call = async move { call().await.map(response) };
+        let function: ClientFunction = Box::new(move |_input, _key| match on_unknown {
+            OnUnknown::Quarantine => Box::pin(SentRequests::watch(call)),
+            OnUnknown::SendAgain => Box::pin(call),
+        });
         let mut plan = Plan::new(Request::through_client(Vec::new()), Idempotency::None(on_unknown));
         plan.closures.call = Some(TypeId::of::<F>());
         Self { provider: provider.into(), plan, function: Some(function) }
@@ -132,11 +138,11 @@ impl ClientCall {
         self
     }
 
-    /// Returns what the protocol needs, or the verdict of a call that can never be made.
     pub(crate) fn has_then(&self) -> bool {
         self.plan.has_then()
     }
 
+    /// Returns what the protocol needs, or the verdict of a call that can never be made.
     pub(crate) fn into_parts(self) -> Result<(Plan, Target, impl CallSender), Verdict> {
         let not_json = || Verdict::Permanent("the input of the call cannot be written as JSON, such as NaN".to_owned());
         let function = self.function.ok_or_else(not_json)?;
@@ -147,7 +153,7 @@ impl ClientCall {
 
 /// The call was carried out, so an output that cannot be stored is an error only for effects that read it.
 fn response(output: impl Serialize) -> Response {
-    Response::new(200, serde_json::to_vec(&output).unwrap_or_default()).limit_body(MAX_RESPONSE)
+    Response::new(200, serde_json::to_vec(&output).unwrap_or_default()).limit_body(MAX_RESPONSE).limit_headers(&[])
 }
 
 impl CallSender for ClientFunction {

@@ -1,3 +1,4 @@
+use aws_config::SdkConfig;
 use aws_sdk_sqs::Client;
 use aws_sdk_sqs::config::endpoint::{DefaultResolver, Params, ResolveEndpoint};
 use aws_sdk_sqs::types::{
@@ -8,6 +9,7 @@ use tokio::sync::OnceCell;
 
 use super::Queue;
 use crate::Error;
+use crate::aws_timeouts::for_own_clients;
 
 /// [`Queue`] with the AWS SDK.
 ///
@@ -32,10 +34,14 @@ async fn queue_url(arn: &str) -> Result<String, Error> {
     }
 }
 
+fn new_client(config: &SdkConfig) -> Client {
+    Client::new(&for_own_clients(config))
+}
+
 impl SqsQueue {
     async fn client(&self) -> &Client {
         // Without the box, every request would copy the large future that loads the configuration.
-        self.client.get_or_init(async || Client::new(&Box::pin(crate::aws::config()).await)).await
+        self.client.get_or_init(async || new_client(&Box::pin(crate::aws::config()).await)).await
     }
 }
 
@@ -78,7 +84,31 @@ fn check(failed: &[BatchResultErrorEntry]) -> Result<(), Error> {
 
 #[cfg(test)]
 mod tests {
-    use super::queue_url;
+    use std::time::Duration;
+
+    use aws_sdk_sqs::config::retry::RetryConfig;
+    use aws_sdk_sqs::config::timeout::TimeoutConfig;
+    use aws_sdk_sqs::config::{BehaviorVersion, Credentials, Region, SharedCredentialsProvider};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_gives_up_on_a_socket_that_hangs() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let config = SdkConfig::builder()
+            .behavior_version(BehaviorVersion::latest())
+            .region(Region::new("eu-central-1"))
+            .credentials_provider(SharedCredentialsProvider::new(Credentials::new("test", "test", None, None, "test")))
+            .endpoint_url(format!("http://{}", silent.local_addr().unwrap()))
+            .retry_config(RetryConfig::disabled())
+            .timeout_config(TimeoutConfig::builder().disable_connect_timeout().disable_read_timeout().build());
+        let queue = SqsQueue { client: new_client(&config.build()).into() };
+
+        let handles = ["handle".to_owned()];
+        let delete = queue.delete("arn:aws:sqs:eu-central-1:123456789012:orders", &handles);
+        let error = tokio::time::timeout(Duration::from_secs(6), delete).await.unwrap().unwrap_err();
+        assert_eq!(error.to_string(), "request has timed out");
+    }
 
     #[tokio::test]
     async fn the_url_of_a_queue_follows_from_its_arn() {

@@ -27,6 +27,7 @@ use super::shared_reads::SharedReads;
 use super::store::{DUE_AT, DUE_INDEX, DUE_SHARD, PAGE_SIZE, PageRead};
 use super::write_headers::WriteHeaders;
 use super::{CancelCode, CancelReason, Item, Page, Query, SentWrite, Store, StoreError, WriteError};
+use crate::aws_timeouts;
 
 /// Sends the requests of a [`Database`](super::Database) with the AWS SDK.
 #[derive(Debug, Clone)]
@@ -40,9 +41,18 @@ pub struct DynamoStore {
 
 impl DynamoStore {
     /// Uses `client`. Share one HTTP client between all SDK clients of a function.
+    ///
+    /// An attempt is aborted after 5 s, unless the client has an `operation_attempt_timeout`.
     #[must_use]
     pub fn new(client: Client) -> Self {
-        let mut config = client.config().to_builder().retry_config(RetryConfig::disabled());
+        let chosen = client.config();
+        let config = chosen
+            .to_builder()
+            .timeout_config(aws_timeouts::timeouts(chosen.timeout_config()))
+            .stalled_stream_protection(aws_timeouts::stream_protection(chosen.stalled_stream_protection().cloned()));
+        let client = Client::from_conf(config.clone().build());
+
+        let mut config = config.retry_config(RetryConfig::disabled());
         // For another interceptor, the SDK looks up in each phase of each request whether it is disabled.
         config.push_interceptor(SharedInterceptor::permanent(NoteSending));
         config.push_interceptor(SharedInterceptor::permanent(WriteHeaders::default()));

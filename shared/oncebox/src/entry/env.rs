@@ -217,8 +217,6 @@ impl Env {
     }
 
     /// Returns the configuration for your own SDK clients, as in `aws_sdk_s3::Client::new(env.aws())`.
-    ///
-    /// Such a client repeats any request after 5 s, even a write. [`aws::config`](crate::aws::config) says how to change that.
     #[must_use]
     pub fn aws(&self) -> &SdkConfig {
         &self.parts.aws

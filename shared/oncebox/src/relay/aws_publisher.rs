@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::{OutboundMessage, PublishError, Publisher};
 use crate::aws_codes::Code;
+use crate::aws_timeouts::for_own_clients;
 use crate::event::Envelope;
 use crate::event::extensions::MAX_ATTRIBUTES;
 use crate::outbox::{Destination, Service, escaped_for_sns};
@@ -64,7 +65,8 @@ type Acks = Vec<(Option<usize>, Result<(), PublishError>)>;
 
 impl AwsPublisher {
     pub(crate) fn new(config: &SdkConfig) -> Self {
-        Self { config: config.clone(), home: Clients::new(config), other_regions: Mutex::default() }
+        let config = for_own_clients(config);
+        Self { home: Clients::new(&config), config, other_regions: Mutex::default() }
     }
 
     fn clients(&self, destination: &Destination) -> Arc<Clients> {
