@@ -86,3 +86,8 @@ fn a_wrong_use_of_the_entry_is_explained() {
 fn effects_must_be_returned() {
     check("effects_must_be_returned");
 }
+
+#[test]
+fn the_path_of_a_call_is_fixed_text() {
+    check("paths");
+}

@@ -34,7 +34,7 @@ enum Place {
 }
 
 async fn send(call: Message<Call>) -> Result<HttpCall, HandlerError> {
-    let request = Request::new(call.method.parse()?, &call.route);
+    let request = Request::with_encoded_path(call.method.parse()?, call.route.clone());
     let request = match call.place {
         Place::Segment => request.segment(&call.value),
         Place::Query => request.query(&[("value", &call.value)])?,

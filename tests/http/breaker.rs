@@ -10,7 +10,7 @@ use oncebox::config::Reader;
 use oncebox::consumer::{Builder, Config, Consumer, HandlerError, Verdict};
 use oncebox::dynamodb::Database;
 use oncebox::event::Message;
-use oncebox::http::{HttpCall, OnUnknown, Provider, Request, Response, Transport, TransportError};
+use oncebox::http::{HttpCall, Method, OnUnknown, Provider, Request, Response, Transport, TransportError};
 use oncebox::time::Deadline;
 use oncebox_testing::{Fault, MemoryStore, Operation, ScriptedStore, SqsBatch, database};
 use oncebox_tests::{Capture, Paid};
@@ -61,7 +61,7 @@ impl Transport for Providers {
 
 /// The account names the call: `key…` has an idempotency key, and `sms…` goes to the other provider.
 async fn call(event: Message<Paid>) -> Result<HttpCall, HandlerError> {
-    let request = Request::post(format!("/{}", event.account));
+    let request = Request::with_encoded_path(Method::POST, format!("/{}", event.account));
     Ok(match &event.account {
         account if account.starts_with("key") => HttpCall::idempotent(request, KEY_LIFETIME),
         account if account.starts_with("sms") => {

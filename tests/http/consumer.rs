@@ -32,7 +32,7 @@ pub(crate) enum Guarantee {
 impl Guarantee {
     pub(crate) const ALL: [Self; 3] = [Self::ExactlyOnce, Self::AtMostOnce, Self::AtLeastOnce];
 
-    fn call(self, request: Request) -> HttpCall {
+    pub(crate) fn call(self, request: Request) -> HttpCall {
         match self {
             Self::ExactlyOnce => HttpCall::idempotent(request, KEY_LIFETIME),
             Self::AtMostOnce => HttpCall::not_idempotent(request, OnUnknown::Quarantine).not_executed_status([429]),
@@ -41,8 +41,12 @@ impl Guarantee {
     }
 }
 
+pub(crate) fn without_credentials(url: &str, transport: impl Transport) -> Provider {
+    Provider::new("pending-calls", url, Arc::new(transport)).unwrap()
+}
+
 pub(crate) fn provider(url: &str, transport: impl Transport) -> Provider {
-    Provider::new("pending-calls", url, Arc::new(transport)).unwrap().credentials(|| async {
+    without_credentials(url, transport).credentials(|| async {
         Ok(HeaderMap::from_iter([("authorization".parse().unwrap(), SECRET.parse().unwrap())]))
     })
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use fastrand::Rng;
 use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::event::Message;
-use oncebox::http::{HttpCall, Provider, Request, Response};
+use oncebox::http::{HttpCall, Method, Provider, Request, Response};
 use oncebox::operations::Resolution;
 use oncebox::quarantine::Reason;
 use oncebox_testing::{Given, Scenario, ScriptedTransport, SqsMessage};
@@ -175,7 +175,7 @@ fn no_error_quotes_a_value() {
 
 /// Leaves a call pending whose path was written by hand, and retries it with a handler that uses `segment`.
 fn move_to_segment(id: &'static str, name: Option<&'static str>) -> (Scenario<Consumer>, ScriptedTransport) {
-    let by_hand = Mutex::new(Some(Request::post(format!("/docs/{id}"))));
+    let by_hand = Mutex::new(Some(Request::with_encoded_path(Method::POST, format!("/docs/{id}"))));
     let (scenario, provider) = given(move |_| {
         let request = by_hand.lock().unwrap().take().unwrap_or_else(|| Request::post("/docs").segment(id));
         name.into_iter().fold(call(request), HttpCall::operation)
@@ -185,14 +185,15 @@ fn move_to_segment(id: &'static str, name: Option<&'static str>) -> (Scenario<Co
 }
 
 #[test]
-fn a_pending_call_continues_after_a_move_to_segment_if_its_path_or_its_name_stays() {
-    for (id, name) in [("Az09-._~", None), ("ann@example.com", Some("save"))] {
+fn a_pending_call_continues_after_a_move_to_segment_if_only_its_encoding_changes_or_its_name_stays() {
+    let unnamed = ["Az09-._~", "ann+shop@example.com", "ORDER#7 ü", "100%"].map(|id| (id, None));
+    for (id, name) in unnamed.into_iter().chain([("a/b", Some("save"))]) {
         let (log, _guard) = Capture::start("warn");
         let (scenario, provider) = move_to_segment(id, name);
         scenario.then_applied();
         let [first, second] = provider.requests().try_into().unwrap();
         assert_eq!((first.url(), first.headers()), (second.url(), second.headers()));
-        assert_eq!(log.text().contains("has built another request"), name.is_some());
+        assert_eq!(log.text().contains("has built another request"), id != "Az09-._~");
     }
 }
 
@@ -207,6 +208,15 @@ fn a_pending_call_is_unknown_if_segment_changes_its_path() {
         Vec::from_iter(requests.iter().map(|request| request.url().path())),
         ["/v1/docs/faq", "/v1/docs/faq%3F"]
     );
+}
+
+#[test]
+fn a_pending_call_whose_id_has_named_another_resource_is_not_sent_again() {
+    for id in ["../users/7", "a/b", "a%2Fb"] {
+        let (scenario, provider) = move_to_segment(id, None);
+        scenario.then_quarantined(Reason::Unknown, "another method or path");
+        assert_eq!(provider.requests().len(), 1, "{id}");
+    }
 }
 
 #[test]

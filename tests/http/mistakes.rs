@@ -1,12 +1,13 @@
-//! A call that does not do what its author meant is right or reported.
+//! A call that does not do what its author meant is right, or is stopped before its request.
 
 use oncebox::consumer::{Builder, Consumer};
 use oncebox::http::{HeaderMap, Provider, Response};
 use oncebox::prelude::*;
-use oncebox_testing::{Given, Scenario, SqsMessage};
+use oncebox_testing::{Given, MemoryStore, Scenario, ScriptedTransport, SqsMessage, database};
 use oncebox_tests::Paid;
 
-use crate::consumer::{EVENT, KEY_LIFETIME, SECRET};
+use crate::consumer::{EVENT, KEY_LIFETIME, SECRET, without_credentials};
+use crate::results::pending_calls;
 
 fn post() -> HttpCall {
     HttpCall::idempotent(Request::post("/receipts"), KEY_LIFETIME)
@@ -30,94 +31,49 @@ fn calling(call: fn() -> HttpCall, response: Response) -> Scenario<Consumer> {
     scenario
 }
 
-fn mistakes(call: fn() -> HttpCall, response: Response) -> Vec<&'static str> {
-    calling(call, response).when(SqsMessage::body(EVENT)).then_applied().kit().mistakes()
-}
-
 fn located() -> Response {
     Response::new(201, "{}").with_header("Location", "/receipts/1")
 }
 
-#[test]
-fn a_secret_in_a_header_is_reported_and_credentials_are_not() {
-    let with_key = || HttpCall::idempotent(Request::post("/").header("X-API-Key", SECRET), KEY_LIFETIME);
-    assert_eq!(mistakes(with_key, located()), ["secret-in-header"]);
-    let with_version = || HttpCall::idempotent(Request::post("/").header("x-api-version", "2"), KEY_LIFETIME);
-    assert!(mistakes(with_version, located()).is_empty());
+#[track_caller]
+fn assert_stopped(call: fn() -> HttpCall, cause: &str) {
+    let scenario = calling(call, located()).when(SqsMessage::body(EVENT)).then_transient(cause);
+    assert_eq!(scenario.kit().mistakes(), ["call-setting-ignored"]);
+    assert_eq!((scenario.kit().provider("MAIL").requests().len(), pending_calls(&scenario)), (0, 0));
 }
 
-#[test]
-fn reading_a_header_that_is_not_kept_is_reported() {
-    let calls: [fn() -> HttpCall; 4] = [
-        || reading(post(), |response| assert_eq!(response.header("location"), None)),
-        || reading(post().keep_headers(["etag"]), |response| assert_eq!(response.header("location"), None)),
-        || reading(post(), |response| assert_eq!(response.headers().count(), 0)),
-        || post().check_response(|response| response.header("location").map_or(Ok(()), |_| unreachable!())),
-    ];
-    for call in calls {
-        assert_eq!(mistakes(call, located()), ["header-not-kept"]);
-    }
-    let long = Response::new(201, "").with_header("location", "x".repeat(1025));
-    assert_eq!(mistakes(|| post().keep_headers(["location"]), long), ["header-not-kept"]);
-}
-
-#[test]
-fn a_header_that_is_kept_is_not_reported_even_if_the_response_lacks_it() {
-    let call = || {
-        reading(post().keep_headers(["Location", "etag"]), |response| {
-            assert_eq!((response.header("LOCATION"), response.header("ETag")), (Some("/receipts/1"), None));
-        })
-    };
-    assert!(mistakes(call, located().with_header("retry-after", "1")).is_empty());
-}
-
-#[test]
-fn reading_a_cut_body_is_reported() {
-    let long = || Response::new(200, vec![b'x'; 70_000]);
-    assert_eq!(mistakes(|| reading(post(), |response| _ = response.body()), long()), ["body-cut"]);
-    assert!(mistakes(|| reading(post(), |response| _ = response.status()), long()).is_empty());
-    let larger = || reading(post().max_response_bytes(100_000), |response| assert_eq!(response.body().len(), 70_000));
-    assert!(mistakes(larger, long()).is_empty());
-}
-
-#[test]
-fn a_method_of_a_call_that_has_no_effect_is_reported() {
-    let calls: [fn() -> HttpCall; 4] = [
-        || reading(reading(post(), |_| ()), |_| ()),
-        || post().check_response(|_| Ok(())).check_response(|_| Ok(())),
-        || HttpCall::not_idempotent(Request::post("/"), OnUnknown::Quarantine).key_header("x-request-id"),
-        || post().not_executed_status([201]),
-    ];
-    for call in calls {
-        assert_eq!(mistakes(call, located()), ["call-setting-ignored"]);
-    }
-    let right =
-        || reading(post().key_header("x-request-id").check_response(|_| Ok(())).not_executed_status([503]), |_| ());
-    assert!(mistakes(right, located()).is_empty());
-}
-
-/// Returns the request that the provider gets, and the reports.
-fn sent(call: fn() -> HttpCall) -> (reqwest::Request, Vec<&'static str>) {
+/// Returns the request of a call without a mistake.
+fn sent(call: fn() -> HttpCall) -> reqwest::Request {
     let scenario = calling(call, located()).when(SqsMessage::body(EVENT)).then_applied();
-    (scenario.kit().provider("MAIL").requests().remove(0), scenario.kit().mistakes())
+    assert!(scenario.kit().mistakes().is_empty());
+    scenario.kit().provider("MAIL").requests().remove(0)
 }
 
 #[test]
-fn a_second_form_is_reported_and_another_body_is_not() {
+fn a_method_that_has_no_effect_stops_the_call() {
+    assert_stopped(|| reading(reading(post(), |_| ()), |_| ()), "a second .then");
+    assert_stopped(|| post().check_response(|_| Ok(())).check_response(|_| Ok(())), "a second .check_response");
+    assert_stopped(|| HttpCall::not_idempotent(Request::post("/"), OnUnknown::SendAgain).key_header("x-id"), "no key");
+    assert_stopped(|| post().not_executed_status([202]), "has 202");
+    assert_stopped(|| post().not_executed_status([409]).accept_status([409]), "has 409");
+
+    let right = || reading(post().key_header("x-id").check_response(|_| Ok(())).not_executed_status([503]), |_| ());
+    assert!(sent(right).headers().contains_key("x-id"));
+}
+
+#[test]
+fn a_second_form_stops_the_call_and_another_body_does_not() {
     fn with_amount() -> Request {
         Request::post("/refunds").form(&[("amount", "5")]).unwrap()
     }
     fn call(request: Result<Request, HandlerError>) -> HttpCall {
         HttpCall::idempotent(request.unwrap(), KEY_LIFETIME)
     }
-    let assert_sent = |call, body: &str, expected: &[&str]| {
-        let (request, reports) = sent(call);
-        assert_eq!((request.body().unwrap().as_bytes().unwrap(), &*reports), (body.as_bytes(), expected));
-    };
-    assert_sent(|| call(with_amount().form(&[("charge", "c")])), "charge=c", &["call-setting-ignored"]);
-    assert_sent(|| call(Request::post("/").form(&[("amount", "5"), ("charge", "c")])), "amount=5&charge=c", &[]);
-    assert_sent(|| call(with_amount().json(&7)), "7", &[]);
-    assert_sent(|| call(with_amount().body("x").form(&[("charge", "c")])), "charge=c", &[]);
+    assert_stopped(|| call(with_amount().form(&[("charge", "c")])), "a second .form");
+    let assert_sent = |call, body: &str| assert_eq!(sent(call).body().unwrap().as_bytes().unwrap(), body.as_bytes());
+    assert_sent(|| call(Request::post("/").form(&[("amount", "5"), ("charge", "c")])), "amount=5&charge=c");
+    assert_sent(|| call(with_amount().json(&7)), "7");
+    assert_sent(|| call(with_amount().body("x").form(&[("charge", "c")])), "charge=c");
 
     // A stored request must equal the one that the next delivery builds.
     let stored = Request::post("/refunds").header("content-type", "application/x-www-form-urlencoded").body("amount=5");
@@ -125,18 +81,37 @@ fn a_second_form_is_reported_and_another_body_is_not() {
 }
 
 #[test]
-fn an_own_value_in_the_header_of_the_key_is_reported() {
+fn an_own_value_in_the_header_of_the_key_stops_the_call() {
     fn capture(request: Request) -> HttpCall {
         HttpCall::idempotent(request, KEY_LIFETIME).key_header("PayPal-Request-Id")
     }
-    let (with_own, reports) = sent(|| capture(Request::post("/").header("paypal-request-id", "order-1")));
-    assert_eq!(reports, ["call-setting-ignored"]);
-    let (without, reports) = sent(|| capture(Request::post("/")));
-    assert!(reports.is_empty());
-    for request in [with_own, without] {
-        let keys = Vec::from_iter(request.headers().get_all("paypal-request-id"));
-        assert!(matches!(keys[..], [key] if key != "order-1"), "{keys:?}");
+    assert_stopped(|| capture(Request::post("/").header("paypal-request-id", "order-1")), "your own header");
+    // The provider's credentials have this header.
+    assert_stopped(|| post().key_header("X-API-Key"), "your own header");
+    assert_eq!(sent(|| capture(Request::post("/"))).headers().get_all("paypal-request-id").iter().count(), 1);
+}
+
+#[test]
+fn a_closure_that_replaces_another_one_of_its_provider_stops_the_start() {
+    fn with_header(provider: Provider) -> Provider {
+        provider.credentials(async || Ok(HeaderMap::new()))
     }
+    fn with_reason(provider: Provider) -> Provider {
+        provider.refusal_reason(|_| None)
+    }
+    fn with_key(provider: Provider) -> Provider {
+        provider.secret_query("key", async || Ok(SECRET.to_owned()))
+    }
+    let build = |provider| {
+        let consumer = Consumer::new("receipts", database(MemoryStore::new())).inbox("inbox").quarantine("quarantine");
+        consumer.http(provider).on(async |_: Message<Paid>| Ok::<_, HandlerError>(post())).build().map(drop)
+    };
+    let plain = || without_credentials("https://mail.example", ScriptedTransport::default());
+    for add in [with_header, with_reason, with_key] {
+        let error = build(add(add(plain()))).unwrap_err().to_string();
+        assert!(error.contains("setting-ignored") && error.contains("replaces the first"), "{error}");
+    }
+    build(with_header(with_reason(with_key(plain()))).secret_query("token", async || Ok(String::new()))).unwrap();
 }
 
 /// Returns the seconds that three calls to the first provider need, and the reports.

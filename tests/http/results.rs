@@ -20,7 +20,7 @@ use oncebox::time::Deadline;
 use oncebox_testing::{Fault, Given, Operation, ProviderResult, Scenario, ScriptedTransport, SqsMessage, item, text};
 use oncebox_tests::{Capture, Paid, sdk_action, subscribe_thread};
 
-use crate::consumer::{Guarantee, KEY_LIFETIME, SECRET, check_receipt, consumer, provider};
+use crate::consumer::{Guarantee, KEY_LIFETIME, SECRET, check_receipt, consumer, provider, without_credentials};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -229,7 +229,7 @@ fn a_call_is_not_continued_at_another_provider() {
 fn the_lifetime_of_a_key_is_checked_when_the_request_is_sent() {
     let transport = ScriptedTransport::default();
     transport.on_send(Response::new(503, ""));
-    let provider = provider("https://mail.test", transport.clone()).credentials(|| async {
+    let provider = without_credentials("https://mail.test", transport.clone()).credentials(|| async {
         tokio::time::sleep(Duration::from_secs(2)).await;
         Ok(HeaderMap::new())
     });
@@ -317,7 +317,7 @@ fn a_call_without_credentials_is_not_unknown() {
         for failure in ["hangs", "panics", "panics in its future"] {
             let transport = ScriptedTransport::default();
             let is_first = Arc::new(AtomicBool::new(true));
-            let provider = provider("https://mail.test", transport.clone()).credentials(move || {
+            let provider = without_credentials("https://mail.test", transport.clone()).credentials(move || {
                 let failure = is_first.swap(false, Ordering::SeqCst).then_some(failure);
                 assert_ne!(failure, Some("panics"));
                 async move {
@@ -336,7 +336,7 @@ fn a_call_without_credentials_is_not_unknown() {
 fn a_retry_without_credentials_keeps_the_key_of_the_call_that_may_have_been_sent() {
     let (transport, attempts) = (ScriptedTransport::default(), AtomicUsize::new(0));
     transport.on_send(Response::new(500, ""));
-    let provider = provider("https://mail.test", transport.clone()).credentials(move || {
+    let provider = without_credentials("https://mail.test", transport.clone()).credentials(move || {
         let is_second = attempts.fetch_add(1, Ordering::SeqCst) == 1;
         future::ready(if is_second { Err(HandlerError::transient("no token")) } else { Ok(HeaderMap::new()) })
     });

@@ -82,6 +82,10 @@ impl System {
         let body = self.body;
         let call = move |event: Message<Value>| {
             ready(Ok::<_, HandlerError>(match PENDING.into_iter().find(|(id, ..)| *id == event.id()) {
+                // The later version has replaced its `format!`, which encodes the path in another way.
+                Some(("key", ..)) if body == "second" => {
+                    HttpCall::idempotent(Request::post("/docs").segment("ORDER#7 ü").body(body), 60 * MINUTE)
+                }
                 Some((_, path, _)) => HttpCall::idempotent(Request::post(path).body(body), 60 * MINUTE),
                 None => HttpCall::not_idempotent(Request::post("/refunds"), OnUnknown::Quarantine),
             }))

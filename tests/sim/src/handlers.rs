@@ -12,7 +12,7 @@ use oncebox::consumer::HandlerError;
 use oncebox::dynamodb::{Item, Table};
 use oncebox::effect::{Change, Effects, Insert, Upsert, UpsertNext};
 use oncebox::event::{Emit, Message};
-use oncebox::http::{HttpCall, OnUnknown, Request};
+use oncebox::http::{HttpCall, Method, OnUnknown, Request};
 use oncebox_testing::{item, number, text};
 use tokio::sync::Notify;
 
@@ -152,7 +152,8 @@ pub(crate) async fn archive(event: Message<OrderPlaced>, app: App) -> Result<Eit
 
 pub(crate) async fn call_provider(event: Message<OrderPlaced>, app: App) -> Result<HttpCall> {
     app.receive(&event.0).await?;
-    let request = Request::post(format!("/?{REFUSES_IN_BODY}")).segment(app.subscriber.name());
+    let request =
+        Request::with_encoded_path(Method::POST, format!("/?{REFUSES_IN_BODY}")).segment(app.subscriber.name());
     let request = request.body(event.0.name.as_str());
     let lifetime = Duration::from_millis(KEY_LIFETIME);
     let call = match event.0.account.trim_end_matches(char::is_numeric) {

@@ -249,7 +249,7 @@ Examples, after you have asked the provider:
   Its stored response is a refusal, and it has done nothing:
     oncebox quarantine resolve 01940c1e-… --refused
 
---executed replaces the whole stored response, so the headers of keep_headers are lost.")]
+--executed replaces the whole stored response, so give each header that the handler reads with --header.")]
     Resolve(Resolve),
 }
 

@@ -186,6 +186,7 @@ async fn resolve(aws: &Aws, system: &System, resolution: Resolution) -> Result<D
         status,
         body,
         file: None,
+        header: Vec::new(),
         no_redrive: false,
         consumer,
         writing: ASKED,

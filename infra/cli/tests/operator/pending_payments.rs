@@ -74,6 +74,7 @@ pub(crate) async fn the_printed_choice_books_a_pending_payment_without_a_second_
             (Some(""), "--yes", "empty"),
             (Some("\u{feff} \r\n"), "--yes", "empty"),
             (Some(&"x".repeat(128 * 1024 + 1)), "--yes", "131072"),
+            (Some(FINAL_BODY), "--yes --header https://bank.test/1", "a colon"),
             (Some(FINAL_BODY), "--yes --body {}", "cannot be used with"),
         ] {
             content.into_iter().for_each(|content| std::fs::write(&file, content).unwrap());
@@ -85,9 +86,11 @@ pub(crate) async fn the_printed_choice_books_a_pending_payment_without_a_second_
 
         let as_powershell = Vec::from_iter(format!("\u{feff}{FINAL_BODY}").encode_utf16().flat_map(u16::to_le_bytes));
         std::fs::write(&file, if order == "empty" { as_powershell } else { FINAL_BODY.into() }).unwrap();
-        let completed = with_file("--yes");
+        let completed = with_file("--yes --header 'Location: https://bank.test/1'");
         assert!(completed.status.success(), "{completed:?}");
         assert_eq!(call().await["response_body"].as_b().unwrap().as_ref(), FINAL_BODY.as_bytes());
+        assert_eq!(call().await["response_headers"].as_l().unwrap(), &[text("location"), text("https://bank.test/1")]);
+        assert!(stored.contains_key("response_kept_headers") && !call().await.contains_key("response_kept_headers"));
         assert_eq!([deliver(stack, &bank, order).await, deliver(stack, &bank, order).await], ["applied", "duplicate"]);
         assert_eq!(stack.item("orders", ["order_id", order]).await["payment"], text("captured"));
         assert_eq!(bank.requests().len(), 1);

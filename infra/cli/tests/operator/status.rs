@@ -139,19 +139,19 @@ async fn a_reported_mistake_is_named_with_its_function() {
 /// An earlier release, or another function of the namespace, has written the metric.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_warning_of_a_function_keeps_the_exit_status_and_hides_no_mistake() {
-    for (counted, expected) in [("body-cut", 0), ("guard-dropped", 1)] {
+    for (counted, expected) in [("guard-keeps-failing", 0), ("guard-dropped", 1)] {
         let aws = FakeAws::start(1, move |call, answer| {
             answer.cbor = call.metric("Mistakes", 3.0);
             if call.name == "FilterLogEvents" {
                 let line = match call.input["filterPattern"].as_str() {
                     Some(r#""mistakes reported""#) => json!({"mistake": counted, "Mistakes": 3}),
-                    _ => json!({"mistake": "body-cut", "message": "the code reads a body that was cut"}),
+                    _ => json!({"mistake": "guard-keeps-failing", "message": "an event is retried again and again"}),
                 };
                 answer.output = json!({"events": [{"timestamp": 1, "message": line.to_string()}]});
             }
         })
         .await;
         let (status, found) = aws.json(&["status"]);
-        assert_eq!((status, &found["mistakes"][0]["mistake"]), (expected, &json!("body-cut")), "{found}");
+        assert_eq!((status, &found["mistakes"][0]["mistake"]), (expected, &json!("guard-keeps-failing")), "{found}");
     }
 }

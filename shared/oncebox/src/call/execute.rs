@@ -13,7 +13,7 @@ use super::response::Response;
 use super::state::{NextStep, incomplete, unknown};
 use crate::dynamodb::{INBOX_ROW, Item, WriteError};
 use crate::effect::error::HandlerError;
-use crate::engine::{Committer, Delivery, Verdict, id_reused};
+use crate::engine::{Committer, Delivery, Verdict, id_reused, unless_stopped};
 use crate::inbox::{InboxKey, TransactionFailure};
 use crate::lambda::drop_panic;
 use crate::telemetry::{Stop, redacted_message};
@@ -283,6 +283,11 @@ impl Execution<'_> {
             NextStep::Commit(stored) => match self.commit(lease, stored.clone()).await {
                 // The handler can be waiting for a later answer, such as "paid" after "processing".
                 Err(error) if !error.permanent && self.can_ask_again(lease) => {}
+                Ok(Verdict::Transient(_)) | Err(_)
+                    if self.plan.wants_more_than(stored) && unless_stopped().is_err() =>
+                {
+                    return Err(LeaseEnd::Release(incomplete_response(), None));
+                }
                 result => return ended(result, stored.clone()),
             },
             NextStep::Forget(verdict) => return Err(LeaseEnd::Delete(verdict.clone())),
@@ -292,10 +297,9 @@ impl Execution<'_> {
         ended(self.commit(lease, response.clone()).await, response)
     }
 
-    /// Returns whether the provider still knows the key, so that another request only fetches its answer.
+    /// Returns whether a run that has failed can get a later answer. A stopped one would only be stopped again.
     fn can_ask_again(&self, lease: &Lease) -> bool {
-        let now = self.committer.database.now();
-        self.plan.has_key() && lease.pending.check_repeat(&self.operation(), now).is_ok()
+        unless_stopped().is_ok() && lease.pending.can_ask_again(&self.operation(), self.committer.database.now())
     }
 
     /// Sends the request, and returns a response that the handler accepts.
@@ -332,7 +336,11 @@ impl Execution<'_> {
         let remaining = self.delivery.deadline.remaining(database.now());
         let authorized = tokio::time::timeout(remaining / 4, authorize(&mut sender)).await;
         authorized.map_err(|_| Verdict::Transient("the credentials were not available in time".to_owned()))??;
-        if !lease.is_first {
+        if lease.is_first {
+            unless_stopped()?;
+        } else {
+            // A mistake in the credentials stops only a new call.
+            drop(Stop::take());
             // The lifetime of the key can have passed in the meantime.
             lease.pending.check_repeat(&self.operation(), database.now())?;
         }
@@ -432,6 +440,15 @@ impl Execution<'_> {
             );
         }
     }
+}
+
+/// Ends the retries of a run that is stopped although its call keeps enough by now. No deployment can complete the stored response.
+fn incomplete_response() -> Verdict {
+    let stop = Stop::take().map(Stop::raise).unwrap_or_default();
+    Verdict::Permanent(format!(
+        "the call was carried out, but its stored response is incomplete, and the request cannot be repeated; state the \
+         whole response with: oncebox quarantine resolve --executed, and --header or --file; the run was {stop}"
+    ))
 }
 
 /// Gets the credentials. A panic counts as a temporary error here, because later it would leave a call that may have been sent.

@@ -4,7 +4,7 @@
 //! handler has chosen to void a payment in the meantime, these effects must not be committed for the capture. Two calls
 //! are the same *operation* if they have the same provider and the same name. Calls without a name must also have:
 //!
-//! * the same method and path. Query, headers and body are arguments, which can differ between deliveries.
+//! * the same method and path, however that is encoded. Query, headers and body are arguments, which can differ between deliveries.
 //! * the same closures. Only the executable that stored a call can compare them, because their types change with a build.
 //!
 //! Closures identify an operation without any setting. Comparing them across deployments would quarantine every pending
@@ -15,6 +15,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read};
 use std::sync::LazyLock;
 
+use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
 use super::pending::PendingCall;
@@ -91,7 +92,7 @@ impl CallOperation<'_> {
     fn has_route_of(&self, pending: &PendingCall) -> bool {
         let request = &self.plan.request;
         request.method == pending.request.method
-            && self.path_of(pending).is_some_and(|path| route(&path) == route(&request.path))
+            && self.path_of(pending).is_some_and(|path| segments(&path) == segments(&request.path))
     }
 }
 
@@ -103,6 +104,13 @@ pub(super) fn are_other_closures(one: Option<&str>, other: Option<&str>) -> bool
 /// Returns a path as it is sent, without its query.
 pub(super) fn route(path: &str) -> Option<String> {
     Url::parse(&format!("https://provider.invalid{path}")).ok().map(|url| url.path().to_owned())
+}
+
+/// Returns the decoded segments of a path, so that `/ann@shop` and `/ann%40shop` are equal, but not `/a/b` and `/a%2Fb`.
+fn segments(path: &str) -> Option<Vec<Vec<u8>>> {
+    // A `#` is sent as a part of its segment.
+    let route = route(&path.replace('#', "%23"))?;
+    Some(route.split('/').map(|segment| percent_decode_str(segment).collect()).collect())
 }
 
 fn read_build() -> io::Result<u64> {

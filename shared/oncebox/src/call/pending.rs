@@ -8,7 +8,7 @@ use aws_sdk_dynamodb::types::{
 use reqwest::Method;
 
 use super::request::Request;
-use super::response::Response;
+use super::response::{KeptHeaders, Response};
 use crate::dynamodb::attributes::{Attributes, UpdateExpression, number, string, strings};
 use crate::dynamodb::{CancelCode, Database, Item, StoreError, WriteError};
 use crate::event::{Envelope, is_other_content};
@@ -59,9 +59,21 @@ mod names {
     pub(super) const RESPONSE_HEADERS: &str = "response_headers";
     pub(super) const RESPONSE_BODY: &str = "response_body";
     pub(super) const RESPONSE_TRUNCATED: &str = "response_truncated";
+    /// The names of the headers that were kept of the response. It is absent for an operator's response.
+    pub(super) const RESPONSE_KEPT_HEADERS: &str = "response_kept_headers";
     /// What a discard removes. Earlier releases quarantine the event of a row without a request, but would send a blank one.
-    pub(super) const ERASED: [&str; 9] =
-        [METHOD, PATH, HEADERS, BODY, LAST_ERROR, RESPONSE_STATUS, RESPONSE_HEADERS, RESPONSE_BODY, RESPONSE_TRUNCATED];
+    pub(super) const ERASED: [&str; 10] = [
+        METHOD,
+        PATH,
+        HEADERS,
+        BODY,
+        LAST_ERROR,
+        RESPONSE_STATUS,
+        RESPONSE_HEADERS,
+        RESPONSE_BODY,
+        RESPONSE_TRUNCATED,
+        RESPONSE_KEPT_HEADERS,
+    ];
 }
 
 /// A call that was started and whose effects are not committed yet.
@@ -264,6 +276,7 @@ impl PendingCall {
             Some(Response {
                 headers: headers(names::RESPONSE_HEADERS)?,
                 truncated: *row.get(names::RESPONSE_TRUNCATED)?.as_bool().ok()?,
+                kept: KeptHeaders { stored: row.get(names::RESPONSE_KEPT_HEADERS).and_then(read_texts), wanted: None },
                 ..Response::new(row.number(names::RESPONSE_STATUS)?, bytes(names::RESPONSE_BODY)?)
             })
         } else {
@@ -277,7 +290,10 @@ impl PendingCall {
             None => Request {
                 headers: headers(names::HEADERS)?,
                 body: bytes(names::BODY)?,
-                ..Request::new(Method::from_bytes(string(names::METHOD)?.as_bytes()).ok()?, string(names::PATH)?)
+                ..Request::with_encoded_path(
+                    Method::from_bytes(string(names::METHOD)?.as_bytes()).ok()?,
+                    string(names::PATH)?,
+                )
             },
         };
         Some(Self {
@@ -501,17 +517,22 @@ impl PendingCalls {
 }
 
 fn set_response(response: &Response) -> UpdateExpression {
-    let attributes = response_attributes(response).into_iter();
-    attributes.fold(UpdateExpression::default(), |update, (name, value)| update.set(name, value))
+    let update = UpdateExpression::default();
+    let update = response_attributes(response).fold(update, |update, (name, value)| update.set(name, value));
+    // The names of an earlier response must not describe that of an operator.
+    if response.kept.stored.is_none() { update.remove(names::RESPONSE_KEPT_HEADERS) } else { update }
 }
 
-fn response_attributes(response: &Response) -> [(&'static str, AttributeValue); 4] {
+fn response_attributes(response: &Response) -> impl Iterator<Item = (&'static str, AttributeValue)> {
+    let kept = response.kept.stored.as_ref().map(|kept| AttributeValue::L(kept.iter().map(string).collect()));
     [
         (names::RESPONSE_STATUS, number(response.status)),
         (names::RESPONSE_HEADERS, headers(&response.headers)),
         (names::RESPONSE_BODY, bytes(&response.body)),
         (names::RESPONSE_TRUNCATED, AttributeValue::Bool(response.truncated)),
     ]
+    .into_iter()
+    .chain(kept.map(|kept| (names::RESPONSE_KEPT_HEADERS, kept)))
 }
 
 fn bytes(value: &[u8]) -> AttributeValue {
@@ -524,9 +545,13 @@ fn headers(headers: &[(String, String)]) -> AttributeValue {
 }
 
 fn read_headers(value: &AttributeValue) -> Option<Vec<(String, String)>> {
-    let texts: Option<Vec<&String>> = value.as_l().ok()?.iter().map(|text| text.as_s().ok()).collect();
-    let (pairs, rest) = texts.as_deref()?.as_chunks::<2>();
-    rest.is_empty().then(|| pairs.iter().map(|[name, value]| ((*name).clone(), (*value).clone())).collect())
+    let texts = read_texts(value)?;
+    let (pairs, rest) = texts.as_chunks::<2>();
+    rest.is_empty().then(|| pairs.iter().map(|[name, value]| (name.clone(), value.clone())).collect())
+}
+
+fn read_texts(value: &AttributeValue) -> Option<Vec<String>> {
+    value.as_l().ok()?.iter().map(|text| text.as_s().ok().cloned()).collect()
 }
 
 #[cfg(test)]

@@ -11,11 +11,11 @@ use reqwest::Url;
 use super::error::{CallError, CallFailure};
 use super::pending::PendingCall;
 use super::request::Request;
-use super::response::{KeptHeaders, Response};
+use super::response::Response;
 use crate::effect::error::HandlerError;
 use crate::effect::{Effects, Reads};
 use crate::engine::Verdict;
-use crate::telemetry::Mistake;
+use crate::telemetry::{Mistake, Stop};
 
 /// How long opening a connection can take, including TLS.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,6 +40,8 @@ pub(crate) struct Plan {
     pub(crate) accepted: Vec<u16>,
     /// The names of the response's headers that are stored, in lower case.
     pub(crate) keep_headers: Vec<String>,
+    /// Bytes of the response's body that are stored.
+    pub(crate) max_response: usize,
     /// Finds the refusals among the responses with such a status.
     #[debug(skip)]
     pub(crate) check: Option<Check>,
@@ -136,6 +138,7 @@ impl Plan {
             timeout: Duration::from_secs(10),
             accepted: Vec::new(),
             keep_headers: Vec::new(),
+            max_response: MAX_RESPONSE,
             check: None,
             operation: None,
             closures: Closures::default(),
@@ -170,15 +173,27 @@ impl Plan {
 
     /// Returns what a response with such a status means.
     pub(crate) fn checked(&self, response: Response) -> CallResult {
-        match self.check.as_ref().map(|check| check(&self.for_user(response.clone()))) {
-            Some(Err(error)) => self.failed(error),
-            Some(Ok(())) | None => CallResult::Accepted(response),
+        let Some(check) = &self.check else { return CallResult::Accepted(response) };
+        match Stop::catch(|| check(&self.for_user(response.clone()))) {
+            // A check that has read too little proves no refusal. The response is kept, and the stop prevents its commit.
+            (_, Some(stop)) => {
+                stop.put_back();
+                CallResult::Accepted(response)
+            }
+            (Err(error), None) => self.failed(error),
+            (Ok(()), None) => CallResult::Accepted(response),
         }
     }
 
-    /// Lets a response report it if the user's code reads what the call has not kept.
-    pub(super) fn for_user(&self, response: Response) -> Response {
-        Response { kept: KeptHeaders(Some(self.keep_headers.as_slice().into())), ..response }
+    /// Lets a response stop the run if the user's code reads what was not kept.
+    pub(super) fn for_user(&self, mut response: Response) -> Response {
+        response.kept.wanted = Some(self.keep_headers.clone());
+        response
+    }
+
+    /// Returns whether the call keeps a header or a part of the body that a stored response lacks.
+    pub(super) fn wants_more_than(&self, stored: &Response) -> bool {
+        stored.has_less_than(&self.keep_headers, self.max_response)
     }
 
     pub(crate) fn has_key(&self) -> bool {

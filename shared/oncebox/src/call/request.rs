@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::effect::error::HandlerError;
 use crate::event::inspect;
 use crate::secrets::is_secret;
-use crate::telemetry::Mistake;
+use crate::telemetry::{Mistake, redacted_name};
 
 /// Bytes of a request body, which is stored together with the response in one item of at most 400 KB.
 pub(crate) const MAX_BODY: usize = 128 * 1024;
@@ -78,16 +78,22 @@ impl PartialEq for HasForm {
 impl Request {
     /// Creates a request, whose `path` follows the provider's URL and can have a query.
     ///
-    /// `path` is not encoded, so `/`, `?`, `&`, `+` and `..` keep their meaning in it. Pass data through
-    /// [`segment`](Self::segment) and [`query`](Self::query), and not through `format!`.
-    pub fn new(method: Method, path: impl Into<String>) -> Self {
-        let path = path.into();
-        Self { method, path, headers: Vec::new(), body: Vec::new(), invalid_path: None, has_form: HasForm(false) }
+    /// `path` is fixed text, because an id such as `../users/7` would name another resource in it. Add data with
+    /// [`segment`](Self::segment) and [`query`](Self::query), which encode it.
+    pub fn new(method: Method, path: &'static str) -> Self {
+        Self::with_encoded_path(method, path.to_owned())
     }
 
     /// Creates a `POST` request, with a `path` as for [`new`](Self::new).
-    pub fn post(path: impl Into<String>) -> Self {
+    pub fn post(path: &'static str) -> Self {
         Self::new(Method::POST, path)
+    }
+
+    /// Creates a request from a path that is already encoded, such as a provider's link to its next page.
+    ///
+    /// `/`, `?`, `&`, `+` and `..` keep their meaning in `path`, so never put data into it with `format!`.
+    pub fn with_encoded_path(method: Method, path: String) -> Self {
+        Self { method, path, headers: Vec::new(), body: Vec::new(), invalid_path: None, has_form: HasForm(false) }
     }
 
     /// Encodes `value` and appends it to the path as one segment, before any query.
@@ -140,6 +146,7 @@ impl Request {
     }
 
     /// Encodes `pairs` and appends them to the query. They are a list of names and values, a map or a struct.
+    /// The query is stored, so a secret belongs in [`Provider::secret_query`](crate::http::Provider::secret_query).
     ///
     /// # Errors
     /// Returns a permanent error if `pairs` has another shape, or a nested value.
@@ -194,7 +201,7 @@ impl Request {
     }
 
     /// Sets a form as the body, and the content type `application/x-www-form-urlencoded` unless the request has one.
-    /// `pairs` is a list of names and values, a map or a struct. A second form replaces the first, so pass all pairs at once.
+    /// `pairs` is a list of names and values, a map or a struct. Pass all pairs at once, because a second form stops the call.
     ///
     /// # Errors
     /// Returns a permanent error if `pairs` has another shape, or a nested value.
@@ -222,10 +229,16 @@ impl Request {
         if has_type { self } else { self.header(CONTENT_TYPE, content_type) }
     }
 
-    pub(crate) fn report_secrets(&self) {
-        for name in self.headers.iter().map(|(name, _)| name).filter(|name| is_secret(name)) {
+    /// Reports each header and each parameter of the query whose name says that it is a secret.
+    pub(crate) fn report_secrets(&self, built: &reqwest::Request) {
+        for (name, _) in self.headers.iter().filter(|(name, _)| is_secret(name)) {
             Mistake::SecretInHeader
-                .report(format_args!("the header {name} of a request is stored with its pending call"));
+                .report(format_args!("the header {} would be stored with the pending call", redacted_name(name)));
+        }
+        for (name, _) in built.url().query_pairs().filter(|(name, _)| is_secret(name)) {
+            let name = redacted_name(&name);
+            Mistake::SecretInQuery
+                .report(format_args!("the parameter {name} of a query would be stored with the pending call"));
         }
     }
 

@@ -26,9 +26,21 @@ pub struct Response {
     pub(crate) kept: KeptHeaders,
 }
 
-/// The names of the headers that the call keeps, once the response goes to the user's code. They are no part of its value.
+/// The names of the headers that calls keep, in lower case. They are no part of a response's value.
 #[derive(Clone, Default, Eq)]
-pub(crate) struct KeptHeaders(pub(super) Option<Box<[String]>>);
+pub(crate) struct KeptHeaders {
+    /// The names whose headers the response has, if the provider has sent them. They are stored with it. They are unknown
+    /// for an operator's response and before stored format 8, and such a response passes as it is.
+    pub(super) stored: Option<Vec<String>>,
+    /// The names that the handler's call keeps today, once the response goes to the user's code.
+    pub(super) wanted: Option<Vec<String>>,
+}
+
+impl KeptHeaders {
+    fn lacks(&self, name: &str) -> bool {
+        self.stored.as_ref().is_some_and(|stored| !stored.iter().any(|stored| stored.eq_ignore_ascii_case(name)))
+    }
+}
 
 impl PartialEq for KeptHeaders {
     fn eq(&self, _: &Self) -> bool {
@@ -79,26 +91,33 @@ impl Response {
     /// Returns a header that [`HttpCall::keep_headers`](crate::http::HttpCall::keep_headers) names.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
-        if self.kept.0.as_ref().is_some_and(|kept| !kept.iter().any(|kept| kept.eq_ignore_ascii_case(name))) {
-            Mistake::HeaderNotKept
-                .report(format_args!("the code reads the header {name:?}, which its call does not keep"));
-        }
+        self.report_lacking(name);
         let mut headers = self.headers.iter();
         headers.find(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
     }
 
     /// Returns all such headers, with names in lower case.
     pub fn headers(&self) -> impl Iterator<Item = (&str, &str)> {
-        if self.kept.0.as_ref().is_some_and(|kept| kept.is_empty()) {
-            Mistake::HeaderNotKept.report("the code reads the headers of a response, but its call keeps none");
+        match self.kept.wanted.as_deref() {
+            Some([]) if self.kept.stored.as_ref().is_some_and(Vec::is_empty) => {
+                Mistake::HeaderNotKept.report("the code reads the headers of a response, but its call keeps none");
+            }
+            wanted => wanted.into_iter().flatten().for_each(|name| self.report_lacking(name)),
         }
         self.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    fn report_lacking(&self, name: &str) {
+        if self.kept.wanted.is_some() && self.kept.lacks(name) {
+            Mistake::HeaderNotKept
+                .report(format_args!("the code reads the header {name:?}, which was not kept of the response"));
+        }
     }
 
     /// Returns the body, up to the limit of [`HttpCall::max_response_bytes`](crate::http::HttpCall::max_response_bytes).
     #[must_use]
     pub fn body(&self) -> &[u8] {
-        if self.truncated && self.kept.0.is_some() {
+        if self.truncated && self.kept.wanted.is_some() {
             Mistake::BodyCut.report(format_args!("the code reads a body that was cut after {} bytes", self.body.len()));
         }
         &self.body
@@ -122,10 +141,11 @@ impl Response {
     /// Returns a permanent error if the body is incomplete or does not have the shape of `T`. The error names the field,
     /// and quotes no value.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, HandlerError> {
+        let body = self.body();
         let parsed = if self.truncated {
-            Err(format!("is longer than {} bytes", self.body.len()))
+            Err(format!("is longer than {} bytes", body.len()))
         } else {
-            serde_json::from_slice(&self.body).or_else(|_| parse_leniently(&self.body))
+            serde_json::from_slice(body).or_else(|_| parse_leniently(body))
         };
         parsed.map_err(|problem| HandlerError::permanent(format!("the provider's response {problem}")))
     }
@@ -139,20 +159,25 @@ impl Response {
         self
     }
 
-    /// Removes the headers that the call does not need.
+    /// Removes the headers that the call does not need, and those that do not fit. Notes the names of the others.
     pub(crate) fn limit_headers(mut self, keep_headers: &[String]) -> Self {
+        let (mut names, mut count) = (keep_headers.to_vec(), 0);
         self.headers.retain(|(name, _)| keep_headers.contains(name));
-        let mut count = 0;
         self.headers.retain(|(name, value)| {
             count += usize::from(value.len() <= MAX_HEADER);
             let fits = value.len() <= MAX_HEADER && count <= MAX_HEADERS;
             if !fits {
-                Mistake::HeaderNotKept
-                    .report(format_args!("the header {name:?} of a response is too long, or one too many"));
+                names.retain(|other| other != name);
             }
             fits
         });
+        self.kept.stored = Some(names);
         self
+    }
+
+    /// Returns whether a call with these limits wants more than was kept of this response.
+    pub(super) fn has_less_than(&self, keep_headers: &[String], max_body: usize) -> bool {
+        keep_headers.iter().any(|name| self.kept.lacks(name)) || (self.truncated && self.body.len() < max_body)
     }
 }
 

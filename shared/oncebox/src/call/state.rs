@@ -16,7 +16,8 @@
 //! A discard erases the request but keeps the row, which stops copies of the event from calling again. A final discard does the same
 //! in the transaction that writes the inbox key, so that a repeated command still reports the call.
 //!
-//! If the handler returns a temporary error for a stored response, the request is repeated while its key is valid.
+//! If the handler returns a temporary error for a stored response, the request is repeated while its key is valid. So it is
+//! if the call now keeps a header, or a part of the body, that the stored response lacks.
 //!
 //! A delivery continues a call only if its handler returns the same [operation](super::operation) again. Otherwise, the
 //! event is quarantined, and the row stays as it is. The delivery that has the lease ends it in one of four ways:
@@ -151,6 +152,9 @@ impl PendingCall {
         let Some(response) = &self.response else {
             return self.check_repeat(operation, now).map(|()| NextStep::Send);
         };
+        if operation.plan.wants_more_than(response) && self.can_ask_again(operation, now) {
+            return Ok(NextStep::Send);
+        }
         if operation.plan.accepts(response) {
             return match operation.plan.checked(response.clone()) {
                 CallResult::Accepted(response) => Ok(NextStep::Commit(response)),
@@ -192,6 +196,11 @@ impl PendingCall {
             )),
             CallState::Unconfirmed | CallState::Executed => Ok(()),
         }
+    }
+
+    /// Returns whether the provider still knows the key, so that another request only fetches its answer.
+    pub(super) fn can_ask_again(&self, operation: &CallOperation<'_>, now: Timestamp) -> bool {
+        operation.plan.has_key() && self.check_repeat(operation, now).is_ok()
     }
 
     /// Checks that the request can be sent again although an earlier delivery may have sent it.

@@ -608,7 +608,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
             mistakes.extend(self.stop_of(|| self.inner.processor.decoders.report_uninherited_extensions()));
         }
         #[cfg(feature = "http")]
-        mistakes.extend(self.stop_of(|| self.inner.processor.calls.report_replaced_rate()));
+        mistakes.extend(self.stop_of(|| self.inner.processor.calls.report_replaced_settings()));
         mistakes
     }
 

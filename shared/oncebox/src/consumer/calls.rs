@@ -74,8 +74,9 @@ impl Calls {
         }
     }
 
-    /// With a single provider, a second rate is meant to replace the first.
-    pub(super) fn report_replaced_rate(&self) {
+    pub(super) fn report_replaced_settings(&self) {
+        self.providers.iter().for_each(Provider::report_replaced);
+        // With a single provider, a second rate is meant to replace the first.
         if self.has_rate_per_provider && self.providers.len() > 1 {
             Mistake::SettingIgnored.report(
                 "the last .calls_per_second(…) replaces the earlier rate, because all providers have the same limit; keep \

@@ -13,6 +13,7 @@ use crate::telemetry::{Mistake, redacted_message};
 
 /// How far from now an epoch time in `Retry-After` can be.
 const MAX_EPOCH_DISTANCE: Duration = Duration::from_secs(365 * 86_400);
+const DEFAULT_MAX_RESPONSE: usize = 64 * 1024;
 const REDIRECT: &str = "redirects are not followed, so check the URL, the path and the credentials";
 
 /// An HTTP call as the effect of an event, and the effects of its response. The consumer sends it after the handler has
@@ -24,7 +25,6 @@ const REDIRECT: &str = "redirects are not followed, so check the URL, the path a
 pub struct HttpCall {
     pub(crate) plan: Plan,
     pub(crate) provider: Option<String>,
-    pub(super) max_response: usize,
     not_executed: Vec<u16>,
 }
 
@@ -45,12 +45,9 @@ impl HttpCall {
     }
 
     fn new(request: Request, idempotency: Idempotency) -> Self {
-        Self {
-            plan: Plan::new(request, idempotency),
-            provider: None,
-            max_response: 64 * 1024,
-            not_executed: Vec::new(),
-        }
+        let mut plan = Plan::new(request, idempotency);
+        plan.max_response = DEFAULT_MAX_RESPONSE;
+        Self { plan, provider: None, not_executed: Vec::new() }
     }
 
     /// Chooses the provider with this [name](super::Provider::named), if the consumer has several.
@@ -157,13 +154,15 @@ impl HttpCall {
         self
     }
 
-    /// Sets how many bytes of the response body are read (default: 64 KiB, at most 128 KiB).
+    /// Sets how many bytes of the response body are read (default: 64 KiB, at most 128 KiB). Code that reads a longer
+    /// body is stopped.
     pub fn max_response_bytes(mut self, bytes: usize) -> Self {
-        self.max_response = bytes.min(MAX_RESPONSE);
+        self.plan.max_response = bytes.min(MAX_RESPONSE);
         self
     }
 
-    /// Sets the response headers that [`then`](Self::then) needs, at most 8 with 1 KiB each.
+    /// Sets the response headers that [`then`](Self::then) needs, at most 8 with 1 KiB each. Code that reads
+    /// another header is stopped.
     pub fn keep_headers<N: Into<String>>(mut self, names: impl IntoIterator<Item = N>) -> Self {
         self.plan.keep_headers.extend(names.into_iter().map(|name| name.into().to_ascii_lowercase()));
         self
@@ -180,6 +179,15 @@ impl HttpCall {
         self
     }
 
+    /// Reports the statuses of [`not_executed_status`](Self::not_executed_status) that go to [`then`](Self::then) instead.
+    pub(super) fn report_unreachable_statuses(&self) {
+        for status in self.not_executed.iter().filter(|status| self.plan.accepts(&Response::new(**status, []))) {
+            Mistake::CallSettingIgnored.report(format_args!(
+                ".not_executed_status(…) has {status}, but that status is a result; refuse it in .check_response(…)"
+            ));
+        }
+    }
+
     /// Returns what the result of an attempt means. The provider's `reason` only becomes part of the error.
     pub(super) fn interpret(&self, result: Result<Response, TransportError>, reason: Option<String>) -> CallResult {
         let response = match result {
@@ -190,11 +198,6 @@ impl HttpCall {
         let status = response.status();
         let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
         let problem = format!("the provider responded with status {status}{reason}");
-        if self.plan.accepts(&response) && self.not_executed.contains(&status) {
-            Mistake::CallSettingIgnored.report(format_args!(
-                ".not_executed_status(…) has {status}, but that status is a result; refuse it in .check_response(…)"
-            ));
-        }
         match status {
             _ if self.plan.accepts(&response) => self.plan.checked(response),
             _ if self.not_executed.contains(&status) => CallResult::NotExecuted(problem),

@@ -1,4 +1,3 @@
-use std::future::{self, Future};
 use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -13,11 +12,13 @@ use crate::config::Reader;
 use crate::effect::error::HandlerError;
 use crate::lambda::drop_panic;
 use crate::quarantine::truncate;
+use crate::telemetry::Mistake;
 
 /// Bytes of a refusal's reason that are kept. The last error of a pending call has room for them and for our own words.
 const MAX_REASON: usize = 200;
 
 type Credentials = Arc<dyn Fn() -> BoxFuture<'static, Result<HeaderMap, HandlerError>> + Send + Sync>;
+type SecretValue = Arc<dyn Fn() -> BoxFuture<'static, Result<String, HandlerError>> + Send + Sync>;
 type PickReason = Arc<dyn Fn(&Response) -> Option<String> + Send + Sync>;
 
 /// The service that a consumer calls over HTTP.
@@ -30,9 +31,13 @@ pub struct Provider {
     #[debug(skip)]
     pub(super) transport: Arc<dyn Transport>,
     #[debug(skip)]
-    pub(super) credentials: Credentials,
+    pub(super) credentials: Option<Credentials>,
     #[debug(skip)]
-    pick_reason: PickReason,
+    pub(super) secret_query: Vec<(&'static str, SecretValue)>,
+    #[debug(skip)]
+    pick_reason: Option<PickReason>,
+    /// The methods that have replaced the closure of an earlier call.
+    replaced: Vec<&'static str>,
 }
 
 /// The settings of a [`Provider`], read from environment variables.
@@ -93,8 +98,16 @@ impl Provider {
     }
 
     fn without_credentials(table: Arc<str>, url: Url, transport: Arc<dyn Transport>) -> Self {
-        let credentials: Credentials = Arc::new(|| Box::pin(future::ready(Ok(HeaderMap::new()))));
-        Self { table, name: None, url, transport, credentials, pick_reason: Arc::new(|_| None) }
+        Self {
+            table,
+            name: None,
+            url,
+            transport,
+            credentials: None,
+            secret_query: Vec::new(),
+            pick_reason: None,
+            replaced: Vec::new(),
+        }
     }
 
     /// Sets the name by which [`HttpCall::provider`](super::HttpCall::provider) chooses this provider among several.
@@ -122,7 +135,33 @@ impl Provider {
         F: Fn() -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<HeaderMap, HandlerError>> + Send + 'static,
     {
-        self.credentials = Arc::new(move || Box::pin(headers()));
+        if self.credentials.replace(Arc::new(move || Box::pin(headers()))).is_some() {
+            self.replaced.push("credentials");
+        }
+        self
+    }
+
+    /// Adds the parameter `name` to the query of each request, for a provider that expects its key there. As with
+    /// [`credentials`](Self::credentials), `value` is called before each request, and its result is never stored or logged.
+    ///
+    /// # Examples
+    /// ```
+    /// use oncebox::http::Provider;
+    ///
+    /// fn with_key(provider: Provider, key: String) -> Provider {
+    ///     provider.secret_query("api_key", move || std::future::ready(Ok(key.clone())))
+    /// }
+    /// ```
+    #[must_use]
+    pub fn secret_query<F, Fut>(mut self, name: &'static str, value: F) -> Self
+    where
+        F: Fn() -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<String, HandlerError>> + Send + 'static,
+    {
+        if self.secret_query.iter().any(|(earlier, _)| *earlier == name) {
+            self.replaced.push("secret_query");
+        }
+        self.secret_query.push((name, Arc::new(move || Box::pin(value()))));
         self
     }
 
@@ -150,14 +189,24 @@ impl Provider {
     where
         F: Fn(&Response) -> Option<String> + Send + Sync + 'static,
     {
-        self.pick_reason = Arc::new(pick);
+        if self.pick_reason.replace(Arc::new(pick)).is_some() {
+            self.replaced.push("refusal_reason");
+        }
         self
+    }
+
+    pub(crate) fn report_replaced(&self) {
+        for method in &self.replaced {
+            Mistake::SettingIgnored
+                .report(format_args!("a provider's second .{method}(…) replaces the first; merge them into one"));
+        }
     }
 
     /// Returns the reason of a refusal as one short line.
     pub(super) fn reason_of(&self, refusal: &Response) -> Option<String> {
+        let pick = self.pick_reason.as_ref()?;
         // A panic, as over a proxy's HTML page, would make the outcome of a refused call unknown.
-        let reason = catch_unwind(AssertUnwindSafe(|| (self.pick_reason)(refusal))).unwrap_or_else(|panic| {
+        let reason = catch_unwind(AssertUnwindSafe(|| pick(refusal))).unwrap_or_else(|panic| {
             drop_panic(panic);
             Some("the closure of refusal_reason panicked".to_owned())
         })?;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use percent_encoding::percent_decode_str;
+use reqwest::Url;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
 use super::call::retry_after;
@@ -19,6 +21,7 @@ pub(crate) struct HttpSender<'a> {
     database: &'a Database,
     trace: &'a RecordTrace,
     credentials: HeaderMap,
+    secret_query: Vec<(&'static str, String)>,
 }
 
 impl<'a> HttpSender<'a> {
@@ -29,31 +32,56 @@ impl<'a> HttpSender<'a> {
         database: &'a Database,
         trace: &'a RecordTrace,
     ) -> Result<Self, String> {
-        call.plan.request.build(&provider.url)?;
-        call.plan.request.report_secrets();
-        Ok(Self { call, provider, database, trace, credentials: HeaderMap::new() })
+        let request = call.plan.request.build(&provider.url)?;
+        call.plan.request.report_secrets(&request);
+        call.report_unreachable_statuses();
+        report_own_key(&call.plan, request.headers());
+        Ok(Self { call, provider, database, trace, credentials: HeaderMap::new(), secret_query: Vec::new() })
     }
 
     fn request(&self, plan: &Plan, pending: &PendingCall) -> Result<reqwest::Request, String> {
         let mut request = pending.request.build(&self.provider.url)?;
         request.headers_mut().extend(self.credentials.clone());
+        for (name, value) in &self.secret_query {
+            set_parameter(request.url_mut(), name, value);
+        }
         if let Idempotency::Key { header, .. } = &plan.idempotency {
             let name = HeaderName::try_from(header).map_err(|_| format!("the header name {header:?} is invalid"))?;
             let key = HeaderValue::try_from(&pending.idempotency_key).map_err(|error| error.to_string())?;
-            if request.headers_mut().insert(name, key).is_some() {
-                Mistake::CallSettingIgnored.report(format_args!(
-                    "the generated idempotency key replaces your own header {header}; remove that header, and keep \
-                     .key_header(…)"
-                ));
-            }
+            request.headers_mut().insert(name, key);
         }
         Ok(request)
     }
 }
 
+/// Reports a header that the generated idempotency key would replace.
+fn report_own_key(plan: &Plan, headers: &HeaderMap) {
+    if let Idempotency::Key { header, .. } = &plan.idempotency
+        && headers.contains_key(header)
+    {
+        Mistake::CallSettingIgnored.report(format_args!(
+            "the generated idempotency key replaces your own header {header}; remove that header, and keep .key_header(…)"
+        ));
+    }
+}
+
+/// Sets a parameter of the query, and keeps the bytes of the others. A call that is pending can have an older value.
+fn set_parameter(url: &mut Url, name: &str, value: &str) {
+    let is_other = |pair: &&str| percent_decode_str(pair.split('=').next().unwrap_or(pair)).ne(name.bytes());
+    let others = url.query().map(|query| Vec::from_iter(query.split('&').filter(is_other)).join("&"));
+    url.set_query(others.as_deref());
+    url.query_pairs_mut().append_pair(name, value);
+}
+
 impl CallSender for HttpSender<'_> {
     async fn authorize(&mut self) -> Result<(), Verdict> {
-        self.credentials = (self.provider.credentials)().await?;
+        if let Some(credentials) = &self.provider.credentials {
+            self.credentials = credentials().await?;
+            report_own_key(&self.call.plan, &self.credentials);
+        }
+        for (name, value) in &self.provider.secret_query {
+            self.secret_query.push((name, value().await?));
+        }
         Ok(())
     }
 
@@ -63,15 +91,14 @@ impl CallSender for HttpSender<'_> {
             Err(problem) => return CallResult::Rejected(problem),
         };
         *request.timeout_mut() = Some(timeout);
-        let sent = self.provider.transport.send(request, self.call.max_response);
+        let sent = self.provider.transport.send(request, plan.max_response);
         let result = tokio::time::timeout(timeout, sent)
             .await
             .unwrap_or_else(|elapsed| Err(TransportError::ResponseLost(elapsed.into())));
         let now = self.database.now();
         let delay = result.as_ref().ok().and_then(|response| retry_after(response, now));
 
-        let result =
-            result.map(|response| response.limit_body(self.call.max_response).answering(&pending.request.body));
+        let result = result.map(|response| response.limit_body(plan.max_response).answering(&pending.request.body));
         let refusal = result.as_ref().ok().filter(|response| !plan.accepts(response));
         let reason = refusal.and_then(|response| self.provider.reason_of(response));
         let result = self.call.interpret(result.map(|response| response.limit_headers(&plan.keep_headers)), reason);

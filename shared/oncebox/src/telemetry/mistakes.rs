@@ -116,14 +116,16 @@ mistakes! {
          before, use the whole source that they have, such as \"aws.partner/stripe.com/ed_1\", so that their copies stay duplicates.";
 
     // Calls.
-    SecretInHeader = "secret-in-header", Alarm,
+    SecretInHeader = "secret-in-header", Stop,
         "Return the header from the provider's .credentials(…), whose headers are never stored.";
-    HeaderNotKept = "header-not-kept", Alarm,
+    SecretInQuery = "secret-in-query", Stop,
+        "Add the parameter with the provider's .secret_query(…), which is never stored.";
+    HeaderNotKept = "header-not-kept", Stop,
         "Name the header in .keep_headers([…]) of the call, which keeps 8 headers of up to 1 KiB.";
-    BodyCut = "body-cut", Warning,
+    BodyCut = "body-cut", Stop,
         "Raise .max_response_bytes(…) of the call, up to 128 KiB, or ask the provider for less.";
-    CallSettingIgnored = "call-setting-ignored", Alarm,
-        "Until then, that part of the call has no effect.";
+    CallSettingIgnored = "call-setting-ignored", Stop,
+        "That part of the call would have no effect.";
 
     // Requests of an API.
     CookieStored = "cookie-stored", Stop,

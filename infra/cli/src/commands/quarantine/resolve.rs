@@ -50,6 +50,9 @@ pub(crate) struct Resolve {
     /// A file with that body, instead of --body, whose text a shell can change
     #[arg(long, value_name = "PATH", conflicts_with_all = ["body", "not_executed", "refused"])]
     pub(crate) file: Option<PathBuf>,
+    /// A header of the provider's response that the handler needs; repeat it for several
+    #[arg(long, value_name = "NAME: VALUE", value_parser = parse_header, conflicts_with_all = ["not_executed", "refused"])]
+    pub(crate) header: Vec<(String, String)>,
     /// Leave the message in quarantine, so that you can edit it first
     #[arg(long)]
     pub(crate) no_redrive: bool,
@@ -204,6 +207,8 @@ fn decide(
     let (provider, the_call) = (&call.provider, call_of(call.started_at));
     if arguments.executed {
         let response = Response::new(arguments.status, body);
+        let response =
+            arguments.header.iter().fold(response, |response, (name, value)| response.with_header(name, value));
         let question = format!("{provider} carried out {the_call} with status {}?", arguments.status);
         Ok((question, Resolution::Executed(response)))
     } else if arguments.refused {
@@ -224,6 +229,15 @@ fn decide(
         let question = format!("{provider} did not carry out {the_call}, and {owner} may send it?");
         Ok((question, Resolution::NotExecuted))
     }
+}
+
+fn parse_header(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once(':').unwrap_or_default();
+    // A URL without a name also has a colon.
+    if axum::http::HeaderName::try_from(name).is_err() || value.starts_with("//") {
+        return Err("write the name, a colon and the value, as in 'location: /orders/7'");
+    }
+    Ok((name.to_owned(), value.trim().to_owned()))
 }
 
 /// Reads the body of a response. An empty file is refused, because a failed download leaves one.
