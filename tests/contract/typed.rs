@@ -11,6 +11,7 @@ use aws_sdk_dynamodb::types::{
 use fastrand::Rng;
 use jiff::Timestamp;
 use oncebox::dynamodb::{Database, DynamoStore, Item, Table, Write};
+use oncebox::operations::MistakeLog;
 use oncebox::outbox::{CommitError, Outbox, Transaction};
 use oncebox_testing::{MemoryStore, database, item, number, text};
 use oncebox_tests::{Dynoxide, dynamo_client};
@@ -228,11 +229,15 @@ async fn dynoxide(endpoint: &str) -> Database {
 
 /// Returns whether the conditions were true, and the item afterwards.
 async fn run(database: &Database, transaction: Transaction, table: &str, key: &Item) -> (bool, Option<Item>) {
-    let is_written = match Outbox::new(database.clone(), "outbox", "/test").commit(transaction).await {
-        Ok(_) => true,
-        Err(CommitError::ConditionFailed { index: 0, .. }) => false,
-        Err(other) => panic!("{other:?}"),
-    };
+    // Random writes have odd names and conditions, whose expressions must still be right.
+    let log = MistakeLog::new();
+    log.allow("path-taken-as-name, misplaced-floor, number-compared-as-text");
+    let is_written =
+        match Outbox::new(database.clone().with_mistake_log(&log), "outbox", "/test").commit(transaction).await {
+            Ok(_) => true,
+            Err(CommitError::ConditionFailed { index: 0, .. }) => false,
+            Err(other) => panic!("{other:?}"),
+        };
     (is_written, database.get(table, key.clone()).await.unwrap())
 }
 

@@ -10,7 +10,7 @@ use oncebox::prelude::*;
 use oncebox_testing::{Fault, HttpRequest, Operation};
 use serde_json::{Value, json};
 
-use crate::shop::{Api, Order, assert_replay, last, order, place, then_problem, with_routes};
+use crate::shop::{Api, Order, assert_replay, given, last, order, place, then_problem, with_routes};
 
 fn with_order(routes: Router<Table>) -> Api<()> {
     let api = with_routes(routes);
@@ -175,7 +175,10 @@ fn a_change_between_two_reads_of_a_wide_item_loses_no_update() {
         commit.run(put).await
     };
     for (route, status, quantity) in [(post(before), 503, 2), (post(inside), 200, 3)] {
-        let api = with_routes(Router::new().route("/orders", route));
+        let api = given().producer_function(|env| {
+            env.allow_mistake("guard-dropped");
+            env.router("shop", Router::new().route("/orders", route).with_state(env.table("ORDERS_TABLE", ["id"])))
+        });
         let memory = api.kit().memory().clone();
         memory.put_value("orders", wide(1));
         let change = move || async move { memory.put_value("orders", wide(2)) };

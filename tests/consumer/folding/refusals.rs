@@ -294,8 +294,9 @@ fn a_cancellation_without_reasons_does_not_show_that_a_write_is_valid() {
 #[tokio::test(start_paused = true)]
 async fn events_with_conditions_on_two_items_commit_after_a_refusal_has_returned_one_of_them() {
     let handle = async |event: Message<Payment>| {
-        let add =
-            |id: &str, limit| Table::new("accounts", ["id"]).folding().item(id).add("paid", 1).if_lt("paid", limit);
+        let add = |id: &str, limit| {
+            Table::new("accounts", ["id"]).folding().item(id).add("paid", 1).if_lt("paid", limit).if_exists()
+        };
         Ok::<_, HandlerError>(match event.account.as_str() {
             "refused" => Effects::new().apply_or(add("a", 0), Stale),
             ids => ids.split(' ').fold(Effects::new(), |effects, id| effects.apply_or(add(id, 100), Stale)),

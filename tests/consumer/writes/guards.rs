@@ -9,9 +9,10 @@ use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::dynamodb::{CancelCode, CancelReason, Item, Store, Table, Write};
 use oncebox::effect::{Effects, OnConditionFailed, Reads};
 use oncebox::event::Message;
+use oncebox::operations::MistakeLog;
 use oncebox::outbox::{CommitError, Outbox, Transaction};
 use oncebox_testing::{Fault, Given, MemoryStore, Operation, Scenario, ScriptedStore, database, item, number, text};
-use oncebox_tests::{Capture, sdk_action, sdk_put};
+use oncebox_tests::{sdk_action, sdk_put};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -59,6 +60,10 @@ fn runs<F: Future<Output = Result<Effects, HandlerError>> + Send + 'static>(
     let scenario = given.consumer(|kit| builder(kit).on(handle).build()).before_commit(change);
     let scenario = scenario.when(payment("a", Pay)).then_applied();
     (runs.load(Ordering::Relaxed), scenario)
+}
+
+fn allowing(mistakes: &str) -> Given {
+    given().setting("ALLOW_MISTAKES", mistakes)
 }
 
 fn pays_ten(memory: &MemoryStore) {
@@ -195,22 +200,17 @@ fn a_false_condition_keeps_its_meaning_if_a_set_has_only_another_order() {
 }
 
 #[test]
-fn a_guard_that_is_too_long_is_left_out_with_a_warning() {
+fn a_guard_that_is_too_long_is_left_out_if_that_is_allowed() {
     async fn touch(reads: Reads) -> Result<Effects, HandlerError> {
         reads.get(&accounts().unchecked(), "a").await?;
         Ok(Effects::new().apply(accounts().item("a").set("seen", true)))
     }
-    let (logs, _guard) = Capture::start("warn");
     let wide = |count| -> Item {
         (0..count).map(|name| (format!("n{name}"), number(0))).chain(item([("id", text("a"))])).collect()
     };
     let change = |memory: &MemoryStore| set(memory, "n0", number(1));
-    assert_eq!(
-        (runs(given().item("accounts", wide(140)), touch, change).0, logs.text().contains("not guarded")),
-        (2, false)
-    );
-    assert_eq!(runs(given().item("accounts", wide(200)), touch, change).0, 1);
-    assert!(logs.text().contains("a write is not guarded"));
+    assert_eq!(runs(given().item("accounts", wide(140)), touch, change).0, 2);
+    assert_eq!(runs(allowing("guard-dropped").item("accounts", wide(200)), touch, change).0, 1);
 }
 
 #[test]
@@ -354,7 +354,7 @@ fn a_false_guard_on_an_item_with_many_attributes_runs_the_handler_again() {
         let set = accounts().item("a").set("paid", account["paid"].as_u64().unwrap() + 1);
         Ok(Effects::new().apply_or(set.if_exists(), OnConditionFailed::Stale))
     };
-    runs(given().item("accounts", wide), count, pays_ten).1.then_item("accounts", ["a"], paid(11));
+    runs(allowing("guard-dropped").item("accounts", wide), count, pays_ten).1.then_item("accounts", ["a"], paid(11));
 }
 
 fn consumer_of<F: Future<Output = Result<Effects, HandlerError>> + Send + 'static>(
@@ -384,7 +384,7 @@ fn a_false_condition_keeps_its_meaning_if_the_guard_is_left_out() {
         (0..200).for_each(|name| account[format!("n{name}")] = json!(0));
         Ok(Effects::new().apply_or(accounts().put(account).if_eq("paid", 5), OnConditionFailed::Stale))
     };
-    consumer_of(given(), replace).when(payment("a", Pay)).then_stale();
+    consumer_of(allowing("guard-dropped, unguarded-new-attribute"), replace).when(payment("a", Pay)).then_stale();
 }
 
 #[test]
@@ -435,7 +435,9 @@ fn an_addition_to_none_is_refused_if_its_conditions_leave_no_room_to_protect_it(
 
 #[tokio::test(start_paused = true)]
 async fn an_addition_to_none_does_not_displace_the_guard() {
-    let (memory, store, outbox) = producer();
+    let ((memory, store, _), log) = (producer(), MistakeLog::new());
+    log.allow("guard-dropped");
+    let outbox = Outbox::new(database(store.clone()).with_mistake_log(&log), "outbox", "/test");
     set(&memory, "paid", number(0));
     let stored = |memory: &MemoryStore| memory.value::<Account>("accounts", "a").unwrap().paid;
     let (first, third) = (memory.clone(), memory.clone());

@@ -128,7 +128,7 @@ fn an_unchanged_field_keeps_its_stored_type() {
     stays::<BTreeSet<u8>>(Ns(vec!["10".into(), "9".into()]));
     stays::<Vec<f64>>(Ns(vec![long.into(), "0.5".into()]));
     stays::<Vec<BigDecimal>>(Ns(vec![long.into()]));
-    stays::<Vec<Vec<u8>>>(Bs(vec![vec![1, 2].into()]));
+    stays::<Value>(Bs(vec![vec![1, 2].into()]));
     stays::<Vec<u8>>(B(vec![1, 255].into()));
     stays::<BigDecimal>(number("9.5"));
     stays::<BigDecimal>(text("9.50"));
