@@ -45,6 +45,10 @@ async fn handle(how: Message<String>, reads: Reads, database: Database) -> Resul
         "outbox" => {
             copy(Outbox::new(database, "outbox", "/test").get_item::<Gate>(&checked(), "gate").await?.unwrap().n)
         }
+        "no write at 1" => match read(&reads, &checked(), "gate").await? {
+            1 => Effects::new(),
+            n => copy(n),
+        },
         "plain" => copy(read(&reads, &plain(), "gate").await?),
         "by hand" => copy(read(&reads, &plain(), "gate").await?).apply(plain().item("gate")),
         "by hand too" => copy(read(&reads, &checked(), "gate").await?).apply(checked().item("gate")),
@@ -193,6 +197,11 @@ fn an_item_that_appears_or_disappears_runs_the_handler_again() {
 fn an_attribute_that_the_struct_lacks_can_change() {
     let note = |memory: &MemoryStore| memory.put_value("items", json!({"id": "gate", "n": 1, "note": "new"}));
     assert_eq!(transactions(&consumer(given()).before_commit(note).when(does("checked")).then_applied()).len(), 1);
+}
+
+#[test]
+fn a_handler_that_decides_to_write_nothing_is_checked() {
+    consumer(given()).before_commit(raise).when(does("no write at 1")).then_has("items", "copy", json!({"n": 5}));
 }
 
 #[test]
