@@ -41,8 +41,6 @@ macro_rules! mistakes {
 pub(super) enum Severity {
     /// Nothing is written or sent, and the alarm fires.
     Stop,
-    /// The alarm fires, and the run goes on.
-    Alarm,
     /// It does no harm, or a stop would prevent none. It is logged and fails a strict test, but raises no alarm.
     Warning,
 }

@@ -42,7 +42,6 @@ impl Mistake {
         let Some(report) = self.unless_allowed(&what) else { return };
         match self.severity() {
             Severity::Stop => report.keep(),
-            Severity::Alarm => report.reporter.publish(self, &report.message, true),
             Severity::Warning => report.warn(),
         }
     }
@@ -161,7 +160,7 @@ impl Reporter {
     pub(super) fn publish(&self, mistake: Mistake, message: &str, has_stopped: bool) {
         let name = mistake.name();
         if let Some(log) = &self.log {
-            log.add(name, message, has_stopped && mistake.severity() == Severity::Stop);
+            log.add(name, message, has_stopped);
         }
         let is_logged = lock(&self.state).add(mistake, message, has_stopped);
         self.has_uncounted.store(true, Ordering::Relaxed);
