@@ -126,17 +126,15 @@ fn neither_a_tombstone_nor_another_kind_of_row_is_shown_or_added_up() {
 }
 
 #[test]
-fn pages_have_only_live_orders_and_continue_after_an_empty_one() {
+fn pages_have_only_live_orders_and_read_on_past_the_skipped_rows() {
     system([]).run(|shop| {
         let others = [("ORDER", Value::Null), ("BID", json!("open")), ("BID", json!(1.5))];
         let orders = [("ORDER", json!("paid")), ("ORDER", json!(""))];
         place(shop, orders.into_iter().chain(others.into_iter().cycle().take(21)));
 
         let first: Value = fetch(shop, "/").json().unwrap();
-        assert_eq!(first["items"], json!([]));
-        let last: Value = fetch(shop, &format!("/?after={}", first["next"].as_str().unwrap())).json().unwrap();
         let items = json!([{"pk": "o-1", "status": ""}, {"pk": "o-0", "status": "paid"}]);
-        assert_eq!(last, json!({"items": items, "next": null}));
+        assert_eq!(first, json!({"items": items, "next": null}));
     });
 }
 
