@@ -135,9 +135,3 @@ mod fair_queues {
         transaction.emit(Emit::new(&order).extension("fairgroup", &order.account_id))
     }
 }
-
-mod troubleshooting {
-    pub fn allow(env: &oncebox::Env) {
-        env.allow_mistake("body-cut");
-    }
-}
