@@ -1,6 +1,6 @@
 //! Gives an event whose run has made a harmful mistake its verdict.
 
-use super::{Committer, Delivery, Verdict};
+use super::{Committer, Delivery, Verdict, unless_stopped};
 use crate::dynamodb::guard::read_log;
 use crate::effect::ConditionalEffect;
 use crate::telemetry::Stop;
@@ -8,11 +8,6 @@ use crate::telemetry::Stop;
 /// Keeps the reads and the mistakes of one event apart from those of its batch.
 pub(crate) fn in_event_scope<F: Future>(work: F) -> impl Future<Output = F::Output> {
     Stop::scope_of_event(read_log::begin(work))
-}
-
-/// Returns the verdict of a run that must not write or send.
-pub(crate) fn unless_stopped() -> Result<(), Verdict> {
-    Stop::current().map_or(Ok(()), |stop| Err(Verdict::Transient(stop.to_string())))
 }
 
 impl Committer {

@@ -2,7 +2,7 @@ use std::fmt;
 
 use crate::effect::error::HandlerError;
 use crate::quarantine::Reason;
-use crate::telemetry::redacted_message;
+use crate::telemetry::{Stop, redacted_message};
 
 /// The outcome of an event, or of a whole record. Every record of a batch has exactly one.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,4 +116,9 @@ impl From<HandlerError> for Verdict {
     fn from(error: HandlerError) -> Self {
         if error.permanent { Self::Permanent(error.reason) } else { Self::Transient(error.reason) }
     }
+}
+
+/// Returns the verdict of a run that must not write or send.
+pub(crate) fn unless_stopped() -> Result<(), Verdict> {
+    Stop::current().map_or(Ok(()), |stop| Err(Verdict::Transient(stop.to_string())))
 }

@@ -3,7 +3,6 @@
 //! A check often has no handle of its function, as in `Response::header`. Each function therefore has a [`Reporter`] in its
 //! `Database`, and makes it the current one while it works. A test or a simulation can then run many functions in one process.
 
-use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 use std::time::Duration;
@@ -12,7 +11,6 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use super::mistakes::Severity;
-use super::stop::{Report, Stop};
 use super::{MISTAKES, Metrics, Mistake};
 use crate::sync::lock;
 
@@ -35,28 +33,6 @@ static ALLOWED_BY_ENVIRONMENT: LazyLock<u64> =
     LazyLock::new(|| bits(&std::env::var(ALLOW_MISTAKES).unwrap_or_default()));
 
 impl Mistake {
-    /// Reports this mistake, which [stops](super::stop) the current run unless it is allowed or a warning. `what` says what the code
-    /// did, and contains no payload.
-    #[cold]
-    pub(crate) fn report(self, what: impl Display) {
-        let Some(report) = self.unless_allowed(&what) else { return };
-        match self.severity() {
-            Severity::Stop => report.keep(),
-            Severity::Warning => report.warn(),
-        }
-    }
-
-    /// Reports a case of this mistake that does no harm, and so stops nothing.
-    #[cold]
-    pub(crate) fn warn(self, what: impl Display) {
-        self.unless_allowed(&what).inspect(Report::warn);
-    }
-
-    fn unless_allowed(self, what: &dyn Display) -> Option<Report> {
-        let reporter = Some(Reporter::current()).filter(|reporter| !reporter.allows(self))?;
-        Some(Report { reporter, mistake: self, message: format!("{what}. {}", self.remedy()) })
-    }
-
     pub(crate) fn is_allowed(self) -> bool {
         Reporter::current().allows(self)
     }
@@ -142,12 +118,12 @@ impl Reporter {
         CURRENT.scope(Arc::clone(self), work)
     }
 
-    /// Takes the reports of a part of the wiring, which can run without an `Env`, and returns what stops the start.
-    pub(crate) fn catch(self: &Arc<Self>, work: impl FnOnce()) -> Option<Stop> {
-        CURRENT.sync_scope(Arc::clone(self), || Stop::catch(work).1)
+    /// Takes the reports of `work`.
+    pub(super) fn sync_scope<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> T {
+        CURRENT.sync_scope(Arc::clone(self), work)
     }
 
-    fn current() -> Arc<Self> {
+    pub(super) fn current() -> Arc<Self> {
         CURRENT.try_with(Arc::clone).unwrap_or_else(|_| Arc::clone(OF_PROCESS.get_or_init(Arc::default)))
     }
 

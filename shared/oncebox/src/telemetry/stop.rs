@@ -13,6 +13,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 
 use super::Mistake;
+use super::mistakes::Severity;
 use super::report::Reporter;
 
 /// A loop can make a mistake any number of times, and its first reports are enough to find it.
@@ -24,20 +25,51 @@ tokio::task_local! {
 
 /// A mistake that its function does not allow.
 #[derive(Clone)]
-pub(super) struct Report {
-    pub(super) reporter: Arc<Reporter>,
-    pub(super) mistake: Mistake,
+struct Report {
+    reporter: Arc<Reporter>,
+    mistake: Mistake,
     /// The cause and the remedy.
-    pub(super) message: String,
+    message: String,
 }
 
 /// The mistakes that stop a run. Its text has the name, the cause and the remedy of each.
 #[derive(Clone)]
 pub(crate) struct Stop(Vec<Report>);
 
+impl Mistake {
+    /// Reports this mistake, which stops the current run unless it is allowed or a warning. `what` says what the code
+    /// did, and contains no payload.
+    #[cold]
+    pub(crate) fn report(self, what: impl Display) {
+        let Some(report) = self.unless_allowed(&what) else { return };
+        match self.severity() {
+            Severity::Stop => report.keep(),
+            Severity::Warning => report.warn(),
+        }
+    }
+
+    /// Reports a case of this mistake that does no harm, and so stops nothing.
+    #[cold]
+    pub(crate) fn warn(self, what: impl Display) {
+        self.unless_allowed(&what).inspect(Report::warn);
+    }
+
+    fn unless_allowed(self, what: &dyn Display) -> Option<Report> {
+        let reporter = Some(Reporter::current()).filter(|reporter| !self.is_allowed_by(reporter))?;
+        Some(Report { reporter, mistake: self, message: format!("{what}. {}", self.remedy()) })
+    }
+}
+
+impl Reporter {
+    /// Takes the reports of a part of the wiring, which can run without an `Env`, and returns what stops the start.
+    pub(crate) fn catch(self: &Arc<Self>, work: impl FnOnce()) -> Option<Stop> {
+        self.sync_scope(|| Stop::catch(work).1)
+    }
+}
+
 impl Report {
     /// Keeps the report for the current scope. Without one, as in a spawned task, there is nothing that it could stop.
-    pub(super) fn keep(self) {
+    fn keep(self) {
         let is_kept = WAITING.try_with(|waiting| {
             let mut waiting = waiting.borrow_mut();
             if waiting.len() < MAX_REPORTS && waiting.iter().all(|other| other.message != self.message) {
@@ -49,7 +81,7 @@ impl Report {
         }
     }
 
-    pub(super) fn warn(&self) {
+    fn warn(&self) {
         self.reporter.publish(self.mistake, &self.message, false);
     }
 }

@@ -9,7 +9,7 @@ use super::intent::{Intent, Typed};
 use super::ordering::{Ordering, Orderings, Written};
 use super::parent::check_raises;
 use super::traps::{Put, check_attribute_name, check_floors, check_put, check_spelling, check_value};
-use super::write::{Edit, Operation, Origin, Parts, Write};
+use super::write::{Action, Edit, Operation, Origin, Parts, Write};
 use crate::dynamodb::Item;
 use crate::dynamodb::guard::{Seen, updated_names};
 use crate::dynamodb::item_id::Address;
@@ -21,12 +21,6 @@ use crate::dynamodb::tokens::{is_keyword, tokens};
 #[derive(Default, Clone, derive_more::Debug)]
 #[debug("<{} actions>", _0.len())]
 pub(crate) struct Actions(Vec<Action>);
-
-#[derive(Clone)]
-pub(crate) enum Action {
-    Sdk(Box<TransactWriteItem>),
-    Typed(Write),
-}
 
 impl Actions {
     pub(crate) fn push(&mut self, action: Action) {
@@ -88,13 +82,6 @@ impl Action {
             Self::Typed(Write { table, parts, orderings, origin }) => parts
                 .and_then(|parts| build_typed(Arc::clone(&table), parts, orderings, origin, seen))
                 .map_err(|mistake| format!("a write to table {:?} is invalid: {mistake}", table.name)),
-        }
-    }
-
-    pub(super) fn address(&self) -> Option<Address<'_>> {
-        match self {
-            Self::Typed(write) => Some(write.parts.as_ref().ok()?.address(&write.table)),
-            Self::Sdk(action) => Address::of(action),
         }
     }
 }
@@ -176,10 +163,6 @@ fn build_typed(
 }
 
 impl Parts {
-    pub(super) fn address<'a>(&'a self, table: &'a Schema) -> Address<'a> {
-        Address { table: &table.name, attributes: &self.key, is_key: true }
-    }
-
     /// Returns what the write does to an attribute.
     fn written(&self, name: &str) -> Option<Written<'_>> {
         match &self.operation {

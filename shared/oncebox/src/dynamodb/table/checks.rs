@@ -9,9 +9,8 @@ use std::collections::HashSet;
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
 
-use super::actions::Action;
 use super::intent::Intent;
-use super::write::{Operation, Write};
+use super::write::{Action, Operation, Write};
 use crate::dynamodb::guard::{Seen, Sighting, View};
 use crate::dynamodb::item_id::Address;
 use crate::dynamodb::limits::MAX_ACTIONS;

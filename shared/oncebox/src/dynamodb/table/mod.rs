@@ -27,7 +27,7 @@ mod traps;
 mod value;
 mod write;
 
-pub(crate) use actions::{Action, Actions};
+pub(crate) use actions::Actions;
 pub(crate) use fold::Fold;
 pub(crate) use intent::{Consequence, Intent, Review, Typed};
 pub(crate) use key::INVALID_KEY;
@@ -40,4 +40,5 @@ pub(crate) use traps::check_attribute_name;
 pub use traps::refuse_path;
 pub(crate) use value::parses;
 pub use value::{IntoAttribute, from_item};
+pub(crate) use write::Action;
 pub use write::Write;

@@ -10,10 +10,9 @@ use bigdecimal::Signed;
 use serde::Serialize;
 
 use super::Table;
-use super::actions::Action;
 use super::comparison::Condition;
 use super::value::{IntoAttribute, numeric};
-use super::write::{Edit, Operation, Parts, Write};
+use super::write::{Action, Edit, Operation, Parts, Write};
 use crate::dynamodb::Item;
 use crate::dynamodb::guard::{Seen, updated_names};
 use crate::dynamodb::item_id::Address;

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use aws_sdk_dynamodb::types::AttributeValue;
+use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 use bigdecimal::BigDecimal;
 
 use super::comparison::{self, Condition};
@@ -8,6 +8,7 @@ use super::ordering::Ordering;
 use super::outline::Outline;
 use super::value::{IntoAttribute, amount};
 use crate::dynamodb::Item;
+use crate::dynamodb::item_id::Address;
 use crate::dynamodb::schema::Schema;
 
 /// A write of one item with its conditions, created by a [`Table`](super::Table). With conditions alone, it only checks the item.
@@ -254,4 +255,26 @@ fn named<T>(name: &str, value: Result<T, String>) -> Result<(String, T), String>
         return Err("the name of an attribute is empty, which DynamoDB does not allow".to_owned());
     }
     Ok((name.to_owned(), value.map_err(|problem| format!("the value for {name:?} {problem}"))?))
+}
+
+/// One action of a transaction.
+#[derive(Clone)]
+pub(crate) enum Action {
+    Sdk(Box<TransactWriteItem>),
+    Typed(Write),
+}
+
+impl Action {
+    pub(super) fn address(&self) -> Option<Address<'_>> {
+        match self {
+            Self::Typed(write) => Some(write.parts.as_ref().ok()?.address(&write.table)),
+            Self::Sdk(action) => Address::of(action),
+        }
+    }
+}
+
+impl Parts {
+    pub(super) fn address<'a>(&'a self, table: &'a Schema) -> Address<'a> {
+        Address { table: &table.name, attributes: &self.key, is_key: true }
+    }
 }
