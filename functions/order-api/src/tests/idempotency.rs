@@ -60,7 +60,9 @@ fn an_order_needs_one_valid_key() {
     for (keys, status) in [(&["\"a"][..], 400), (&["ü"], 400), (&[KEY, KEY], 400), (&[], 400), (&[KEY], 201)] {
         let api = api().when_called(post_as("u", keys, &order())).then_returned(status_is(status));
         let written = usize::from(status == 201);
-        assert_eq!((orders(&api), api.kit().memory().items("inbox").len()), (written, written), "{keys:?}");
+        let commits =
+            api.kit().memory().items("inbox").into_iter().filter(|row| !row.contains_key("oncebox_refused_at"));
+        assert_eq!((orders(&api), commits.count()), (written, written), "{keys:?}");
     }
 }
 
