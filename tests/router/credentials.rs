@@ -152,4 +152,8 @@ fn an_own_identity_or_answer_does_not_lift_the_rule() {
     };
     let (api, _) = placed(Router::new().fallback(own), order("k").header("x-api-key", "ann"));
     then_withheld(api.when_requested(order("k").header("x-api-key", "bob")));
+
+    let in_query = |user| HttpRequest::post(format!("/?api_key={user}"), json!({ "quantity": 2 })).key("k");
+    let (api, _) = placed(Router::new().fallback(own), in_query("ann"));
+    then_withheld(api.when_requested(in_query("ann")).then_status(202).when_requested(in_query("bob")));
 }

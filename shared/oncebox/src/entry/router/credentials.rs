@@ -1,4 +1,4 @@
-//! The headers by which an application's own login tells apart people who are one caller to oncebox.
+//! The headers and parameters by which an application's own login tells apart people who are one caller to oncebox.
 //!
 //! A stored response belongs to them. They are no part of the row's key, because a repeat with a refreshed token would then commit
 //! again. Their hash is stored, so its form must not change.
@@ -7,6 +7,7 @@ use axum::http::header::COOKIE;
 use axum::http::{HeaderMap, HeaderName};
 use sha2::{Digest, Sha256};
 
+use super::target::Parameter;
 use crate::inbox::Credentials;
 use crate::secrets::{is_password, is_secret};
 
@@ -19,8 +20,11 @@ const OF_ONE_ATTEMPT: [&str; 4] = ["captcha", "nonce", "signature", "timestamp"]
 
 /// Returns the credentials of a request. The `key` salts their hash, so that two rows do not show a common sender.
 /// If AWS has verified a signature, that and its session are left out.
-pub(super) fn of(headers: &HeaderMap, key: &str, is_signed: bool) -> Credentials {
-    let mut found: Vec<(&[u8], &[u8])> = Vec::new();
+pub(super) fn of(headers: &HeaderMap, query: &[Parameter], key: &str, is_signed: bool) -> Credentials {
+    // A route with an identity of its own does not compare the query. Its passwords are never hashed.
+    let is_token = |name: &str| is_secret(name) && !is_password(name) && !(is_signed && name.starts_with("X-Amz-"));
+    let tokens = query.iter().filter(|(name, _)| is_token(&String::from_utf8_lossy(name)));
+    let mut found = Vec::from_iter(tokens.map(|(name, value)| (name.as_slice(), value.as_slice())));
     for (name, value) in headers {
         let value = value.as_bytes().trim_ascii();
         if name == COOKIE {

@@ -158,7 +158,9 @@ impl Exchange {
             }
         };
         if sender.can_be_shared() {
-            request = request.belonging_to(credentials::of(&self.headers, &key.to_string(), sender.has_signed()));
+            let query = self.content.as_ref().map_or(&[][..], |content| &content.target.query);
+            request =
+                request.belonging_to(credentials::of(&self.headers, query, &key.to_string(), sender.has_signed()));
         }
         Ok(request.begun_at(*lock(&self.began)))
     }

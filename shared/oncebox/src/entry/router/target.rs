@@ -11,7 +11,7 @@ const PATH: &AsciiSet = &QUERY.add(b'?').add(b'\\').add(b'^').add(b'`').add(b'{'
 const DECODED_PATH: &AsciiSet = &PATH.add(b'%');
 
 /// The decoded name and value of a parameter in the query.
-type Parameter = (Vec<u8>, Vec<u8>);
+pub(super) type Parameter = (Vec<u8>, Vec<u8>);
 
 /// The path and the query of a request.
 #[derive(Clone)]
