@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 fn time_of_a_route_with_a_response_of_200_kb() {
     const REQUESTS: usize = 100;
     let row = |number| json!({ "sku": format!("sku-{number:05}"), "name": "A pan of cast iron, 28 cm", "cents": 4950, "tags": ["a"] });
-    let rows: &'static [Value] = Vec::from_iter((0..2_440).map(row)).leak();
+    let rows: &'static [Value] = Vec::from_iter((0..2_500).map(row)).leak();
     let route = move |commit: Commit| async move { commit.run(async |_| Ok((Transaction::new(), Json(rows)))).await };
 
     Given::new().producer_function(|env| env.router("shop", Router::new().fallback(route))).when_called(
