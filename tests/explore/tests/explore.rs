@@ -90,6 +90,11 @@ fn a_route_without_a_guard_is_found() {
     assert_found(Mutant::NoGuards, 2, "requests for e1 and for e2", Breach::NotSerial, &[Cause::Overlap]);
 }
 
+#[test]
+fn no_attempt_commits_after_its_repeat_was_refused() {
+    assert_clean(&run(4, "a router that ends its offer", None));
+}
+
 const QUARANTINED_WRITE: &str = "in quarantine and its copy, FIFO queue, Effects";
 const QUARANTINED_CALL: &str = "in quarantine and its copy, FIFO queue, HTTP";
 
