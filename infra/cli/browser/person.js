@@ -6,11 +6,13 @@ import axe from "axe-core";
 
 export class Person {
   problems = [];
+  lastQuestion = "";
 
   constructor(page) {
     this.page = page;
     this.origin = new URL(page.url()).origin;
     page.on("dialog", (dialog) => (dialog.type() === "confirm" ? dialog.accept() : assert.fail("a message has run a script")));
+    page.on("dialog", (dialog) => (this.lastQuestion = dialog.message()));
     page.on("pageerror", (error) => this.problems.push(error.message));
     page.on("request", (request) => request.url().startsWith(this.origin) || this.problems.push(request.url()));
   }

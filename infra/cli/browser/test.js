@@ -81,7 +81,9 @@ async function discard([first, second]) {
   await person.follow("button", "Discard", "discard: 1 of 1 message");
   await select(second);
   await person.follow("button", "Discard selected", "discard: 1 of 1 message");
-  await person.follow("link", "Back to the quarantine");
+  assert(person.lastQuestion.startsWith(`Remove 1 message (${second}) for ever`), person.lastQuestion);
+  await page.goBack();
+  await person.waitFor(/^0 of \d+ selected$/);
   await page.getByLabel("Error contains").fill(MARKUP);
   await person.follow("button", "Filter", "1 message in 1 group");
   await person.follow("button", "Discard all 1", "discard: 1 of 1 message");

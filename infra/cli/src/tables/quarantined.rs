@@ -1,6 +1,7 @@
 //! Finds messages in quarantine.
 
 use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use futures::stream::{self, StreamExt, TryStreamExt};
 use oncebox::operations::{EntryKey, Quarantine, Summary};
@@ -55,6 +56,17 @@ impl Case {
     pub(crate) fn key(&self) -> EntryKey {
         EntryKey { pk: self.pk.clone(), sk: self.sk.clone() }
     }
+
+    pub(crate) fn fingerprint(&self) -> u64 {
+        fingerprint(&self.table, &self.key(), self.last_failed_at)
+    }
+}
+
+/// Identifies a message in its present state. Each failure and each edit changes the result.
+pub(crate) fn fingerprint(table: &str, key: &EntryKey, last_failed_at: i64) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (table, &key.pk, &key.sk, last_failed_at).hash(&mut hasher);
+    hasher.finish()
 }
 
 /// Returns whether messages are from a FIFO queue, or from an outbox table that has events for a FIFO destination.

@@ -75,11 +75,18 @@ function showSelection({ target }) {
   selection.querySelector("[popovertarget=resolve]").disabled = isMixed || !reasons.has("unknown");
 }
 
+/** Returns the number of selected messages, and the first ids. */
+function selectedMessages() {
+  const ids = [...document.querySelectorAll("[data-id]:checked")].map((box) => box.dataset.id);
+  return `${ids.length} message${ids.length === 1 ? "" : "s"} (${ids.slice(0, 3).join(", ")}${ids.length > 3 ? ", …" : ""})`;
+}
+
 if (live) watch();
 if (selection) for (const name of ["change", "pageshow"]) addEventListener(name, showSelection);
 
 addEventListener("submit", (event) => {
-  const question = event.submitter?.dataset.confirm;
+  let question = event.submitter?.dataset.confirm;
+  if (event.target === selection) question = question?.replace("{selected}", selectedMessages);
   if (question && !confirm(question)) event.preventDefault();
 });
 

@@ -75,8 +75,8 @@ pub(super) async fn run(aws: &Aws, system: &System, repair: Repair) -> Result<Ma
 }
 
 async fn repair_picked(aws: &Aws, system: &System, picked: &Picked) -> Result<Markup, Failure> {
-    let rows = picked.rows.keys().filter_map(|row| row.parse().ok()).collect();
-    let list = selection::pick(aws, &picked.list, &rows)?;
+    let fingerprints = picked.rows.keys().filter_map(|row| row.parse().ok()).collect();
+    let list = selection::pick(aws, &picked.list, &fingerprints)?;
     let action = |verb| Action { target: list.clone(), consumer: String::new(), verb };
     let done = match picked.verb {
         PickedVerb::Redrive => act(aws, system, action(Verb::Redrive)).await,

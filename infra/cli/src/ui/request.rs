@@ -102,7 +102,7 @@ pub(super) struct Picked {
     pub(super) response: String,
     /// The fingerprint of the warnings that the person has seen.
     pub(super) warned_of: Option<u64>,
-    /// The name of each checkbox is the number of its row.
+    /// The name of each checkbox is the fingerprint of its message.
     #[serde(flatten)]
     pub(super) rows: HashMap<String, String>,
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::support::fake::{FakeAws, item_of};
 use crate::support::rows::{event, quarantined};
-use crate::support::site::Site;
+use crate::support::site::{Site, UNTOUCHED};
 use crate::support::tables::Tables;
 use crate::support::tool::Run;
 
@@ -168,8 +168,7 @@ async fn the_page_counts_a_consumer_with_two_queues_once_and_redrives_in_order()
     let (page, _) = site.read_until("/live", "c0 (FIFO)").await;
     assert_eq!((page.matches("4 permanent</a>").count(), page.matches("<dt>applied</dt>").count()), (1, 1), "{page}");
 
-    let form =
-        format!("list={}&verb=redrive&find=&replacement=&status=200&response=&0=on&1=on&2=on&3=on", system.list());
+    let form = format!("{}&verb=redrive&{UNTOUCHED}", site.select("/quarantine", &["e1", "e2", "e3", "e4"]).await);
     let (status, done) = site.post("/selection", &form, &site.origin).await;
     assert_eq!((status, &*system.sent()), (200, "c0.fifo e1, c0.fifo e2, c0.fifo e3, c0.fifo e4"), "{done}");
 }

@@ -39,6 +39,7 @@ mod sign_in;
 mod stages;
 mod status;
 mod support;
+mod tabs;
 mod timers;
 mod trace;
 mod unrecorded;

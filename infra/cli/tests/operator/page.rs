@@ -14,7 +14,7 @@ use oncebox_tests::{Behaviour, ProviderServer, Stack};
 use crate::support::aws::{patient_stack, queue_name};
 use crate::support::fake::{FakeAws, page_of};
 use crate::support::rows::{create_account, create_stock, put, quarantined, timer, write};
-use crate::support::site::Site;
+use crate::support::site::{Site, UNTOUCHED, hidden_fields};
 use crate::support::tool::{Run, Tool, wait_for_row};
 
 /// The folder with the scripts for Chromium.
@@ -61,13 +61,6 @@ async fn the_page_is_live_and_only_its_own_forms_can_write() {
     assert_eq!(read_only.post("/switch", "consumer=billing&enable=false", &read_only.origin).await.0, 403);
 }
 
-/// Returns the hidden fields of the form on a page.
-fn hidden_fields(page: &str) -> String {
-    let inputs = page.split(r#"<input type="hidden" name=""#).skip(1);
-    let fields = inputs.map(|input| input.split_once(r#"">"#).unwrap().0.replace(r#"" value=""#, "="));
-    Vec::from_iter(fields).join("&")
-}
-
 /// Every mail is sent, and its response is lost. Only a person who has seen the warning about a call repeats it.
 async fn resolve_a_call_that_stays_unknown(stack: &Stack, tool: &Tool<'_>, site: &Site, mail: &ProviderServer) {
     let before = mail.provider.ledger().requests.len();
@@ -90,16 +83,15 @@ async fn resolve_a_call_that_stays_unknown(stack: &Stack, tool: &Tool<'_>, site:
     lose(2).await;
     let asked = post("/resolve", form).await;
     assert!(asked.contains("resolved an earlier call of this event") && !asked.contains("1 of 1"), "{asked}");
-    assert!(post("/resolve", &hidden_fields(&asked)).await.contains("resolve: 1 of 1"));
+    assert!(post("/resolve", &hidden_fields(&asked, "resolve")).await.contains("resolve: 1 of 1"));
     lose(3).await;
-    assert!(post("/resolve", &hidden_fields(&asked)).await.contains("Nothing was resolved yet"));
+    assert!(post("/resolve", &hidden_fields(&asked, "resolve")).await.contains("Nothing was resolved yet"));
 
-    let list = tool.json(&["quarantine", "list", "--reason", "unknown"]).1["list"].take();
-    let form = format!("list={}&verb=executed&find=&replacement=&status=202&response=&0=on", list.as_str().unwrap());
+    let form = format!("{}&verb=executed&{UNTOUCHED}", site.select("/quarantine", &["twice"]).await);
     let asked = post("/selection", &form).await;
     assert!(asked.contains("resolved an earlier call of this event") && !asked.contains("1 of 1"), "{asked}");
     assert!(post("/selection", &format!("{form}&warned_of=1")).await.contains("Nothing was resolved yet"));
-    assert!(post("/selection", &hidden_fields(&asked)).await.contains("resolve: 1 of 1"));
+    assert!(post("/selection", &hidden_fields(&asked, "selection")).await.contains("resolve: 1 of 1"));
     wait_for_row(stack, "twice", "notification applied").await;
     assert_eq!(mails(), 3);
 }

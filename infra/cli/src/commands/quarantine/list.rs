@@ -67,6 +67,8 @@ pub(crate) struct Message {
     pub(crate) aggregate_id: String,
     pub(crate) last_failed_at: i64,
     pub(crate) detail: String,
+    #[serde(skip)]
+    pub(crate) fingerprint: u64,
 }
 
 /// What is collected of all selected messages, also of those beyond the limit.
@@ -168,6 +170,7 @@ impl Totals {
 impl Message {
     fn new(case: Case, entry: Summary) -> Self {
         Self {
+            fingerprint: case.fingerprint(),
             id: case.id,
             consumer: case.owner,
             reason: case.reason,

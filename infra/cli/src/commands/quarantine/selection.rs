@@ -15,13 +15,16 @@ use crate::progress::{self, Interruption};
 use crate::tables::quarantined::{self, Case};
 use crate::text::text;
 
-/// Saves the messages at these positions of a list as a new list, and returns its name.
-pub(crate) fn pick(aws: &Aws, list: &str, rows: &BTreeSet<usize>) -> Result<String, Failure> {
-    if rows.is_empty() {
+/// Saves the messages of a list that have these fingerprints as a new list, and returns its name.
+pub(crate) fn pick(aws: &Aws, list: &str, fingerprints: &BTreeSet<u64>) -> Result<String, Failure> {
+    let mut cases = Vec::new();
+    for case in saved_list::read_list(list)? {
+        cases.extend(Some(case?).filter(|case| fingerprints.contains(&case.fingerprint())));
+    }
+    if cases.is_empty() {
         return Err(Failure::Usage("select at least one message".into()));
     }
-    let cases = saved_list::read_list(list)?.enumerate().filter(|(row, _)| rows.contains(row)).take(rows.len());
-    save(aws, &cases.map(|(_, case)| case).collect::<Result<Vec<_>, _>>()?)
+    save(aws, &cases)
 }
 
 /// Saves messages as a new list, and returns its name.

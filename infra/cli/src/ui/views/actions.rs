@@ -5,6 +5,7 @@ use maud::{Markup, html};
 use super::parts::{Tone, banner, encoded, next_steps, trace_link};
 use crate::commands::quarantine::done::{Done, Warnings};
 use crate::commands::quarantine::final_discard::{self, Plan};
+use crate::commands::quarantine::list::List;
 use crate::commands::quarantine::message::{LATER_COPY, NO_HANDLER_RUNS, ONLY_COPY};
 use crate::commands::report::Report;
 use crate::commands::switch::Switched;
@@ -13,6 +14,10 @@ use crate::text::Text;
 use crate::ui::request::{Picked, PickedVerb, Resolution};
 use crate::wording::{CAN_BE_OVERTAKEN, REFUSED_FINAL_DISCARD, call_of, count, printable};
 
+/// The script replaces this in a question with what the person has selected.
+const SELECTED: &str = "{selected}";
+/// Messages that a question names. The script has the same limit.
+const MAX_NAMED: usize = 3;
 const SELECTED_CALLS: &str = "the latest call of each selected message";
 const BOTH_DISCARDS: &str = "Only a final discard stops later copies. \
                              Both kinds cover all unfinished events of a message. \
@@ -68,8 +73,9 @@ pub(super) fn of_message(
     }
 }
 
-pub(super) fn of_list(list: &str, total: usize, has_fifo: bool) -> Markup {
-    let messages = count(total, "message");
+pub(super) fn of_list(list: &str, &List { total, has_fifo, ref messages, .. }: &List) -> Markup {
+    let ids = Vec::from_iter(messages.iter().take(MAX_NAMED).map(|message| printable(&message.id))).join(", ");
+    let messages = format!("{} ({ids}{})", count(total, "message"), if total > MAX_NAMED { ", …" } else { "" });
     html! {
         form.fields method="post" action="act" {
             input type="hidden" name="target" value=(list);
@@ -82,17 +88,18 @@ pub(super) fn of_list(list: &str, total: usize, has_fifo: bool) -> Markup {
 
 /// Returns the form to which the checkboxes of a list belong.
 pub(super) fn of_selection(list: &str, scope: &Options, has_fifo: bool) -> Markup {
+    let calls = format!("the latest call of {SELECTED}");
     html! {
-        form #selection method="post" action="selection" {
+        form #selection method="post" action="selection" autocomplete="off" {
             // The key Enter in a field would press the first button.
             button disabled hidden {}
             input type="hidden" name="list" value=(list);
             fieldset.fields {
                 output.grow {}
-                (redrive("Redrive selected", "the selected messages", has_fifo))
+                (redrive("Redrive selected", SELECTED, has_fifo))
                 button type="button" popovertarget="edit" { "Edit…" }
                 button type="button" popovertarget="resolve" { "Resolve…" }
-                (discard("Discard selected", "the selected messages"))
+                (discard("Discard selected", SELECTED))
                 button.danger name="verb" value="final_discard" { "Final discard of selected…" }
             }
             (before_discard(Suggest::SaveBody.of(list, scope)))
@@ -105,8 +112,8 @@ pub(super) fn of_selection(list: &str, scope: &Options, has_fifo: bool) -> Marku
             div #resolve .card popover {
                 h3 { "What does the provider say about the selected calls?" }
                 (response())
-                button name="verb" value="executed" data-confirm=(resolve_question(SELECTED_CALLS, true)) { "They were carried out" }
-                button name="verb" value="not_executed" data-confirm=(resolve_question(SELECTED_CALLS, false)) { "They were not carried out" }
+                button name="verb" value="executed" data-confirm=(resolve_question(&calls, true)) { "They were carried out" }
+                button name="verb" value="not_executed" data-confirm=(resolve_question(&calls, false)) { "They were not carried out" }
             }
         }
     }

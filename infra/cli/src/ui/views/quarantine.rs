@@ -21,7 +21,7 @@ pub(crate) fn page(system: &System, filter: &Filter, list: &List, is_whole: bool
                     h2 { (at_least(list.has_more)) (count(list.total, "message")) " in " (count(list.groups.len(), "group")) }
                     @match list.repairable() {
                         Some(_) if !allow_writes => {},
-                        Some(all) => (actions::of_list(all, list.total, list.has_fifo)),
+                        Some(all) => (actions::of_list(all, list)),
                         None => span.muted { "Open a group to repair its messages together." },
                     }
                 }
@@ -100,13 +100,15 @@ fn table(messages: &[Message], allow_writes: bool) -> Markup {
     html! {
         table {
             thead { tr {
-                @if allow_writes { td.pick { input #all type="checkbox" aria-label="Select all shown"; } }
+                @if allow_writes { td.pick { input #all type="checkbox" autocomplete="off" aria-label="Select all shown"; } }
                 @for name in ["Event", "Consumer", "Reason", "Error", "Last failure (UTC)"] { th scope="col" { (name) } }
             } }
-            tbody { @for (row, message) in messages.iter().enumerate() { tr {
+            tbody { @for message in messages { tr {
                 @if allow_writes {
                     td.pick {
-                        input type="checkbox" form="selection" name=(row) data-reason=(message.reason)
+                        // After Back, a browser would restore the ticks, and some do that by position.
+                        input type="checkbox" form="selection" name=(message.fingerprint) autocomplete="off"
+                            data-reason=(message.reason) data-id=(printable(&message.id))
                             aria-label={ "Select " (printable(&message.id)) };
                     }
                 }

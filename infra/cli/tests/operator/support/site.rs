@@ -49,12 +49,33 @@ impl Site {
         (page, longest)
     }
 
+    /// Returns what the form of a list sends if the messages with these ids are ticked, except for its button.
+    pub(crate) async fn select(&self, path: &str, ids: &[&str]) -> String {
+        let (page, _) = self.read_until(path, "</html>").await;
+        let tick = |id: &&str| {
+            let (before, _) = page.split_once(&format!(r#"data-id="{id}""#)).unwrap_or_else(|| panic!("{id}: {page}"));
+            format!("&{}=on", before.rsplit_once(r#" name=""#).unwrap().1.split('"').next().unwrap())
+        };
+        hidden_fields(&page, "selection") + &String::from_iter(ids.iter().map(tick))
+    }
+
     pub(crate) async fn post(&self, path: &str, form: &str, origin: &str) -> (u16, String) {
         let request = self.client.post(format!("{}{path}", self.page)).body(form.to_owned());
         let request = request.header("cookie", &self.cookie).header("origin", origin);
         let response = request.header("content-type", "application/x-www-form-urlencoded").send().await.unwrap();
         (response.status().as_u16(), response.text().await.unwrap())
     }
+}
+
+/// The fields of a list's form that a person can fill in, as the page has them at first.
+pub(crate) const UNTOUCHED: &str = "find=&replacement=&status=200&response=";
+
+/// Returns the hidden fields of the first form that is sent to `action`.
+pub(crate) fn hidden_fields(page: &str, action: &str) -> String {
+    let (_, form) = page.split_once(&format!(r#" action="{action}""#)).unwrap_or_else(|| panic!("{action}: {page}"));
+    let inputs = form.split("</form>").next().unwrap().split(r#"<input type="hidden" name=""#).skip(1);
+    let fields = inputs.map(|input| input.split_once(r#"">"#).unwrap().0.replace(r#"" value=""#, "="));
+    Vec::from_iter(fields).join("&")
 }
 
 impl Drop for Site {
