@@ -6,6 +6,7 @@ import axe from "axe-core";
 
 export class Person {
   problems = [];
+  posts = [];
   lastQuestion = "";
 
   constructor(page) {
@@ -13,6 +14,7 @@ export class Person {
     this.origin = new URL(page.url()).origin;
     page.on("dialog", (dialog) => (dialog.type() === "confirm" ? dialog.accept() : assert.fail("a message has run a script")));
     page.on("dialog", (dialog) => (this.lastQuestion = dialog.message()));
+    page.on("request", (request) => request.method() === "POST" && this.posts.push(request));
     page.on("pageerror", (error) => this.problems.push(error.message));
     page.on("request", (request) => request.url().startsWith(this.origin) || this.problems.push(request.url()));
   }
@@ -29,9 +31,31 @@ export class Person {
 
   /** Presses a link or button, and waits for the page that it opens. */
   async follow(role, name, expected) {
+    this.posts = [];
     await Promise.all([this.page.waitForEvent("load"), this.press(role, name)]);
     const shown = await this.page.locator("main").innerText();
     assert(shown.includes(expected ?? ""), `${name} leads to: ${shown}`);
+    if (this.posts.length > 0) await this.tryToRepeat(name, expected);
+  }
+
+  /** Reloads the answer to a form, goes back and forward, and sends the form from a second tab. */
+  async tryToRepeat(name, expected) {
+    const [post] = this.posts;
+    await this.page.reload();
+    await this.page.goBack();
+    assert.equal(await this.page.locator("[type=checkbox]:checked").count(), 0, `after ${name} and Back, a message is ticked`);
+    await this.page.goForward();
+    const shown = await this.page.locator("main").innerText();
+    assert(shown.includes("Nothing was repeated") && shown.includes(expected), `${name} later shows: ${shown}`);
+    assert.equal(this.posts.length, 1, `${name} was sent again`);
+
+    const tab = await this.page.context().newPage();
+    await tab.goto(this.page.url());
+    const send = async ([url, form]) => (await fetch(url, { method: "POST", body: new URLSearchParams(form) })).text();
+    const answer = await tab.evaluate(send, [post.url(), post.postData()]);
+    await tab.close();
+    // A final discard asks first, and then only confirms that it is final.
+    assert.match(answer, /Nothing was done|: 0 of \d|Confirm the final discard|already has a final discard|The discard is final/, name);
   }
 
   async search(id, expected) {

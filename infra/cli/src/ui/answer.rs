@@ -1,11 +1,12 @@
 //! Runs the command of a request, and sends its page.
 
 use maud::{Markup, html};
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, mpsc};
 
 use super::live::Live;
 use super::repair::{self, ASKED, Form};
-use super::request::{Deliveries, Request, Selected, SelectedTimer, TimerAction, TimerSearch};
+use super::request::{Change, Deliveries, Request, Selected, SelectedTimer, Submitted, TimerAction, TimerSearch};
+use super::submissions::Submissions;
 use super::views::{self, frame, parts};
 use crate::aws::Aws;
 use crate::commands::quarantine::{list, resolve, show};
@@ -17,6 +18,7 @@ use crate::deployment::system::Setting;
 use crate::failure::Failure;
 use crate::progress::{self, Progress};
 use crate::tables::entity::Entity;
+use crate::tables::timers::CHANGED;
 use crate::text::text;
 
 /// Messages on the page of the quarantine, and timers on theirs.
@@ -26,6 +28,9 @@ pub(super) struct Ui<'a> {
     pub(super) aws: &'a Aws,
     pub(super) scope: &'a Scope,
     pub(super) live: &'a Live,
+    pub(super) submissions: &'a Submissions,
+    /// Lets repairs take turns. After a double click, both would otherwise find the message unchanged.
+    pub(super) repairing: Mutex<()>,
     /// The stacks and the Region.
     pub(super) place: String,
     pub(super) allow_writes: bool,
@@ -42,15 +47,13 @@ impl Ui<'_> {
             !browser.is_closed()
         };
         let aws = self.aws.without_gaps();
-        let writes = matches!(request, Request::Repair(_) | Request::Switch(_) | Request::ChangeTimer(_));
+        let writes = matches!(request, Request::Result(_));
         let content = tokio::select! {
             content = progress::for_browser(Box::pin(self.content(&aws, request)), show) => content,
             // What writes ends by itself, between two messages.
             () = browser.closed(), if !writes => return,
         };
-        let page =
-            html! { (parts::unread(&aws.gaps.all())) (content.unwrap_or_else(|failure| parts::failure(&failure))) };
-        let _ = browser.send(page.into_string() + &end).await;
+        let _ = browser.send(with_gaps(&aws, content).into_string() + &end).await;
     }
 
     async fn content(&self, aws: &Aws, request: Request) -> Result<Markup, Failure> {
@@ -99,20 +102,49 @@ impl Ui<'_> {
                 let details = timers::show(aws, &find().await?, &timer(&entity, event)?, body).await?;
                 views::timers::details(&details, self.allow_writes)
             }
-            Request::ChangeTimer(TimerAction { entity, event, verb }) => {
-                let (system, target) = (find().await?, timer(&entity, event)?);
-                views::timers::changed(&timers::change(aws, &system, &Form::Confirmed, verb, &target, ASKED).await?)
-            }
             Request::Doctor => views::doctor::page(&doctor::run(aws, find().await?).await?, is_whole()),
-            Request::Repair(form) => repair::run(aws, &find().await?, form).await?,
-            Request::Switch(Deliveries { consumer, enable }) => {
+            Request::Result(Submitted { number }) => {
+                // The gaps belong to the answer that is kept.
+                let aws = aws.without_gaps();
+                let make = async |change: Change| with_gaps(&aws, Box::pin(self.change(&aws, change)).await);
+                self.submissions.answer(number, make).await
+            }
+        })
+    }
+
+    /// Makes a change, unless the state that its page has shown is gone.
+    async fn change(&self, aws: &Aws, change: Change) -> Result<Markup, Failure> {
+        let system = &discovery::find(aws, self.scope).await?;
+        Ok(match change {
+            Change::Repair(form) => {
+                let _turn = self.repairing.lock().await;
+                repair::run(aws, system, form).await?
+            }
+            Change::Timer(TimerAction { entity, event, due_at, verb }) => {
+                let target = timer(&entity, event)?;
+                if timers::show(aws, system, &target, false).await?.timers.iter().any(|timer| timer.due_at != due_at) {
+                    return Err(Failure::Usage(CHANGED.into()));
+                }
+                views::timers::changed(&timers::change(aws, system, &Form::Confirmed, verb, &target, ASKED).await?)
+            }
+            Change::Switch(Deliveries { consumer, enable }) => {
+                let function = system.consumer(&consumer)?;
+                if enable && !function.has_paused_queue() {
+                    return Err(Failure::Usage(text!("{consumer} is not paused")));
+                } else if !enable && function.is_paused() {
+                    return Err(Failure::Usage(text!("{consumer} is already paused")));
+                }
                 let options = switch::Switch { consumer, writing: ASKED };
-                let switched = switch::run(aws, &find().await?, &Form::Confirmed, &options, enable).await?;
+                let switched = switch::run(aws, system, &Form::Confirmed, &options, enable).await?;
                 self.live.forget_deployment();
                 views::actions::switched(&switched)
             }
         })
     }
+}
+
+fn with_gaps(aws: &Aws, content: Result<Markup, Failure>) -> Markup {
+    html! { (parts::unread(&aws.gaps.all())) (content.unwrap_or_else(|failure| parts::failure(&failure))) }
 }
 
 fn parse(entity: &str) -> Result<Entity, Failure> {

@@ -1,12 +1,14 @@
 //! The commands on a web page, for this machine only.
 //!
 //! A [`request`] passes the [`guard`]. [`answer`] runs its command, and [`views`] shows the report. The overview is [`live`].
+//! A form that writes goes through [`submissions`], and names the state that its page has shown.
 
 mod answer;
 mod guard;
 mod live;
 mod repair;
 mod request;
+mod submissions;
 mod views;
 
 use std::convert::Infallible;
@@ -15,7 +17,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Form, Query, State};
 use axum::http::header;
-use axum::response::Html;
+use axum::response::{Html, Redirect};
 use axum::routing::{get, post};
 use axum::{Router, middleware};
 use futures::stream::{self, StreamExt};
@@ -25,7 +27,8 @@ use tokio::sync::mpsc;
 use self::answer::Ui;
 use self::guard::Guard;
 use self::live::Live;
-use self::request::{Repair, Request};
+use self::request::{Change, Repair, Request};
+use self::submissions::Submissions;
 use crate::aws::Aws;
 use crate::deployment::scope::Scope;
 use crate::deployment::system::System;
@@ -41,6 +44,7 @@ const MAX_FORM_BYTES: usize = 7 << 20;
 struct Server {
     requests: mpsc::Sender<(Request, mpsc::Sender<String>)>,
     live: Live,
+    submissions: Submissions,
 }
 
 /// Serves the page until Ctrl-C.
@@ -57,11 +61,19 @@ pub(crate) async fn run(
     let guard = Guard::new(&aws.database, port, allow_writes);
     println!("http://127.0.0.1:{port}{}?token={}", guard.path(), guard.token());
     let (requests, mut receiver) = mpsc::channel(MAX_REQUESTS);
-    let server = Arc::new(Server { requests, live: Live::new() });
+    let server = Arc::new(Server { requests, live: Live::new(), submissions: Submissions::default() });
     let region = system.functions.first().and_then(|function| function.arn.split(':').nth(3));
     let place =
         scope.system.iter().chain(&scope.stack).map(String::as_str).chain(region).collect::<Vec<_>>().join(" · ");
-    let ui = Ui { aws, scope, live: &server.live, place, allow_writes };
+    let ui = Ui {
+        aws,
+        scope,
+        live: &server.live,
+        submissions: &server.submissions,
+        place,
+        allow_writes,
+        repairing: tokio::sync::Mutex::default(),
+    };
     let router = Router::new().nest(guard.path(), router(Arc::clone(&server)));
     let router = router.layer(middleware::from_fn_with_state(Arc::new(guard), guard::check));
     // Requests are answered at the same time, but in this task, because the commands are not made for several threads.
@@ -87,18 +99,23 @@ fn router(server: Arc<Server>) -> Router {
         .route("/quarantine", get(|server, Query(search)| ask(server, Request::Quarantine(search))))
         .route("/timers", get(|server, Query(search)| ask(server, Request::Timers(search))))
         .route("/timer", get(|server, Query(timer)| ask(server, Request::Timer(timer))))
-        .route("/timer", post(|server, Form(form)| ask(server, Request::ChangeTimer(form))))
+        .route("/timer", post(|server, Form(form)| submit(server, Change::Timer(form))))
         .route("/doctor", get(|server| ask(server, Request::Doctor)))
-        .route("/act", post(|server, Form(form)| ask(server, Request::Repair(Repair::Act(form)))))
-        .route("/final-discard", post(|server, Form(form)| ask(server, Request::Repair(Repair::FinalDiscard(form)))))
-        .route("/edit", post(|server, Form(form)| ask(server, Request::Repair(Repair::Edit(form)))))
-        .route("/resolve", post(|server, Form(form)| ask(server, Request::Repair(Repair::Resolve(form)))))
-        .route("/selection", post(|server, Form(form)| ask(server, Request::Repair(Repair::Selection(form)))))
-        .route("/switch", post(|server, Form(form)| ask(server, Request::Switch(form))))
+        .route("/act", post(|server, Form(form)| submit(server, Change::Repair(Repair::Act(form)))))
+        .route("/final-discard", post(|server, Form(form)| submit(server, Change::Repair(Repair::FinalDiscard(form)))))
+        .route("/edit", post(|server, Form(form)| submit(server, Change::Repair(Repair::Edit(form)))))
+        .route("/resolve", post(|server, Form(form)| submit(server, Change::Repair(Repair::Resolve(form)))))
+        .route("/selection", post(|server, Form(form)| submit(server, Change::Repair(Repair::Selection(form)))))
+        .route("/switch", post(|server, Form(form)| submit(server, Change::Switch(form))))
+        .route("/result", get(|server, Query(submitted)| ask(server, Request::Result(submitted))))
         .route("/page.js", file("text/javascript", include_str!("page.js")))
         .route("/page.css", file("text/css", include_str!("page.css")))
         .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
         .with_state(server)
+}
+
+async fn submit(State(server): State<Arc<Server>>, change: Change) -> Redirect {
+    Redirect::to(&format!("result?number={}", server.submissions.add(change)))
 }
 
 /// Sends the page in parts, because its content can take long.

@@ -43,7 +43,7 @@ impl Operator for Form<'_> {
     fn edit(&self, text: &str) -> Result<String, Failure> {
         match self {
             Self::Confirmed => Ok(text.to_owned()),
-            Self::Body(new) if new.shown != fingerprint(text) => {
+            Self::Body(new) if new.shown_body != fingerprint(text) => {
                 Err(Failure::Usage("the body has changed since you opened it; open it again".into()))
             }
             // A browser sends every line break like this.
@@ -58,9 +58,15 @@ impl Operator for Form<'_> {
 
 pub(super) async fn run(aws: &Aws, system: &System, repair: Repair) -> Result<Markup, Failure> {
     let done = match repair {
-        Repair::Act(action) => act(aws, system, action).await,
-        Repair::Edit(new) => edit(aws, system, new.event.clone(), new.consumer.clone(), Form::Body(&new)).await,
+        Repair::Act(Action { target, consumer, shown, verb }) => {
+            act(aws, system, &list_of(aws, system, target, &consumer, shown).await?, verb).await
+        }
+        Repair::Edit(new) => {
+            selection::find_shown(aws, system, &new.event, &new.consumer, new.shown).await?;
+            edit(aws, system, new.event.clone(), new.consumer.clone(), Form::Body(&new)).await
+        }
         Repair::Resolve(resolution) => {
+            selection::find_shown(aws, system, &resolution.event, &resolution.consumer, resolution.shown).await?;
             // Only now is the call known, because a colleague can have resolved the one that the page has shown.
             let call = resolve::preview(aws, system, &resolution.event, Some(&resolution.consumer)).await?;
             if let Some(warning) = call.warning.filter(|_| resolution.warned_of != Some(call.started_at)) {
@@ -69,22 +75,35 @@ pub(super) async fn run(aws: &Aws, system: &System, repair: Repair) -> Result<Ma
             resolve(aws, system, resolution).await
         }
         Repair::Selection(picked) => return repair_picked(aws, system, &picked).await,
-        Repair::FinalDiscard(form) => return discard_finally(aws, system, form).await,
+        Repair::FinalDiscard(FinalDiscard { target, consumer, shown, confirmed }) => {
+            let list = list_of(aws, system, target, &consumer, shown).await?;
+            return discard_finally(aws, system, &list, confirmed).await;
+        }
     };
     Ok(actions::done(&done?))
+}
+
+/// Returns the saved list of what a page has shown. A command leaves a message of a list alone if it has changed.
+async fn list_of(
+    aws: &Aws,
+    system: &System,
+    target: String,
+    consumer: &str,
+    shown: Option<u64>,
+) -> Result<String, Failure> {
+    match shown {
+        Some(shown) => selection::save(aws, &[selection::find_shown(aws, system, &target, consumer, shown).await?]),
+        None => selection::check_is_kept(&target).map(|()| target),
+    }
 }
 
 async fn repair_picked(aws: &Aws, system: &System, picked: &Picked) -> Result<Markup, Failure> {
     let fingerprints = picked.rows.keys().filter_map(|row| row.parse().ok()).collect();
     let list = selection::pick(aws, &picked.list, &fingerprints)?;
-    let action = |verb| Action { target: list.clone(), consumer: String::new(), verb };
     let done = match picked.verb {
-        PickedVerb::Redrive => act(aws, system, action(Verb::Redrive)).await,
-        PickedVerb::Discard => act(aws, system, action(Verb::Discard)).await,
-        PickedVerb::FinalDiscard => {
-            let form = FinalDiscard { target: list, consumer: String::new(), confirmed: false };
-            return discard_finally(aws, system, form).await;
-        }
+        PickedVerb::Redrive => act(aws, system, &list, Verb::Redrive).await,
+        PickedVerb::Discard => act(aws, system, &list, Verb::Discard).await,
+        PickedVerb::FinalDiscard => return discard_finally(aws, system, &list, false).await,
         PickedVerb::Edit => {
             let one = async |case: Case| edit(aws, system, case.id, case.owner, Form::Replacement(picked)).await;
             selection::for_each(aws, system, &list, "edit", one).await
@@ -97,9 +116,11 @@ async fn repair_picked(aws: &Aws, system: &System, picked: &Picked) -> Result<Ma
                 return Ok(actions::resolve_picked_again(picked, &warnings, shown));
             }
             let (executed, status) = (picked.verb == PickedVerb::Executed, picked.status);
-            let one = async |Case { id: event, owner: consumer, .. }: Case| {
-                let response = picked.response.clone();
-                resolve(aws, system, Resolution { event, consumer, executed, status, response, warned_of: None }).await
+            let one = async |case: Case| {
+                let (shown, response) = (case.fingerprint(), picked.response.clone());
+                let Case { id: event, owner: consumer, .. } = case;
+                resolve(aws, system, Resolution { event, consumer, shown, executed, status, response, warned_of: None })
+                    .await
             };
             selection::for_each(aws, system, &list, "resolve", one).await
         }
@@ -124,19 +145,18 @@ async fn warnings_of_calls(aws: &Aws, system: &System, list: &str) -> Result<Vec
     Ok(warnings.into_inner())
 }
 
-async fn act(aws: &Aws, system: &System, Action { target, consumer, verb }: Action) -> Result<Done, Failure> {
+async fn act(aws: &Aws, system: &System, list: &str, verb: Verb) -> Result<Done, Failure> {
     if verb == Verb::Discard {
-        check_discard(aws, system, &target, &consumer).await?;
+        selection::check_one_reason(list)?;
     }
-    act::act(aws, system, &Form::Confirmed, verb, &targets(&target, &consumer, ASKED)).await
+    act::act(aws, system, &Form::Confirmed, verb, &targets(list)).await
 }
 
 /// Asks on a page of its own, because only the consumer knows the warnings that belong before the question.
-async fn discard_finally(aws: &Aws, system: &System, form: FinalDiscard) -> Result<Markup, Failure> {
-    let FinalDiscard { target, consumer, confirmed } = form;
-    check_discard(aws, system, &target, &consumer).await?;
+async fn discard_finally(aws: &Aws, system: &System, list: &str, confirmed: bool) -> Result<Markup, Failure> {
+    selection::check_one_reason(list)?;
 
-    let targets = targets(&target, &consumer, ASKED);
+    let targets = targets(list);
     if confirmed {
         return Ok(actions::done(&final_discard::run(aws, system, &Form::Confirmed, &targets).await?));
     }
@@ -148,18 +168,12 @@ async fn discard_finally(aws: &Aws, system: &System, form: FinalDiscard) -> Resu
     Ok(actions::final_question(&plan, &selection::save(aws, &plan.open)?, &system.scope))
 }
 
-async fn check_discard(aws: &Aws, system: &System, target: &str, consumer: &str) -> Result<(), Failure> {
-    selection::check_one_reason(target)?;
-    if consumer.is_empty() { Ok(()) } else { selection::check_one_message(aws, system, target, consumer).await }
-}
-
-fn targets(target: &str, consumer: &str, writing: Writing) -> Targets {
-    let consumer = (!consumer.is_empty()).then(|| consumer.to_owned());
+fn targets(list: &str) -> Targets {
     Targets {
-        targets: vec![target.to_owned()],
-        consumer,
+        targets: vec![list.to_owned()],
+        consumer: None,
         text: TextFilter::default(),
-        writing,
+        writing: ASKED,
         rate: RATE,
         ignores_age: false,
     }
@@ -177,6 +191,10 @@ async fn edit(aws: &Aws, system: &System, event: String, consumer: String, form:
 
 async fn resolve(aws: &Aws, system: &System, resolution: Resolution) -> Result<Done, Failure> {
     let Resolution { event, consumer, executed, status, response: body, .. } = resolution;
+    // A resolution without a redrive leaves the message as it was.
+    if resolve::preview(aws, system, &event, Some(&consumer)).await?.is_answered {
+        return Err(Failure::Usage("the call already has a response; look at the message again".into()));
+    }
     let (not_executed, consumer) = (!executed, Some(consumer));
     let options = Resolve {
         event,

@@ -15,9 +15,15 @@ pub(super) enum Request {
     Quarantine(Search),
     Timers(TimerSearch),
     Timer(SelectedTimer),
-    ChangeTimer(TimerAction),
     Doctor,
+    /// The answer to a form.
+    Result(Submitted),
+}
+
+/// What a form asks to write.
+pub(super) enum Change {
     Repair(Repair),
+    Timer(TimerAction),
     Switch(Deliveries),
 }
 
@@ -27,6 +33,11 @@ pub(super) enum Repair {
     Edit(NewBody),
     Resolve(Resolution),
     Selection(Picked),
+}
+
+#[derive(Deserialize)]
+pub(super) struct Submitted {
+    pub(super) number: u64,
 }
 
 #[derive(Deserialize)]
@@ -51,9 +62,10 @@ pub(super) struct Search {
 pub(super) struct Action {
     /// An event or a saved list.
     pub(super) target: String,
-    /// Empty for every consumer.
+    /// For an event: the consumer and the fingerprint of the message that the page showed.
     #[serde(default)]
     pub(super) consumer: String,
+    pub(super) shown: Option<u64>,
     pub(super) verb: Verb,
 }
 
@@ -61,9 +73,10 @@ pub(super) struct Action {
 pub(super) struct FinalDiscard {
     /// An event or a saved list.
     pub(super) target: String,
-    /// Empty for every consumer.
+    /// For an event: the consumer and the fingerprint of the message that the page showed.
     #[serde(default)]
     pub(super) consumer: String,
+    pub(super) shown: Option<u64>,
     /// Whether the person has seen the warnings, and has answered the question.
     #[serde(default)]
     pub(super) confirmed: bool,
@@ -74,8 +87,9 @@ pub(super) struct NewBody {
     pub(super) event: String,
     pub(super) consumer: String,
     pub(super) body: String,
-    /// The fingerprint of the body that the page showed.
+    /// The fingerprints of the message and of the body that the page showed.
     pub(super) shown: u64,
+    pub(super) shown_body: u64,
 }
 
 /// What a provider has said about a call.
@@ -83,6 +97,8 @@ pub(super) struct NewBody {
 pub(super) struct Resolution {
     pub(super) event: String,
     pub(super) consumer: String,
+    /// The fingerprint of the message that the page showed.
+    pub(super) shown: u64,
     pub(super) executed: bool,
     pub(super) status: u16,
     #[serde(default)]
@@ -143,6 +159,8 @@ pub(super) struct SelectedTimer {
 pub(super) struct TimerAction {
     pub(super) entity: String,
     pub(super) event: String,
+    /// When the timer was due according to the page.
+    pub(super) due_at: i64,
     pub(super) verb: timers::Verb,
 }
 
@@ -154,10 +172,9 @@ impl Request {
             Self::Message(_) => "Message",
             Self::Quarantine(_) => "Quarantine",
             Self::Timers(_) => "Timers",
-            Self::Timer(_) | Self::ChangeTimer(_) => "Timer",
+            Self::Timer(_) => "Timer",
             Self::Doctor => "Doctor",
-            Self::Repair(_) => "Repair",
-            Self::Switch(_) => "Deliveries",
+            Self::Result(_) => "Result",
         }
     }
 }

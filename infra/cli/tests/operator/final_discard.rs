@@ -134,7 +134,7 @@ async fn a_call_is_named_before_the_question(stack: &Stack, tool: &Tool<'_>, mai
     put(stack, "pending-calls", call).await;
 
     let site = Site::open(tool, &["ui", "--allow-writes"]).await;
-    let form = "target=mailed&consumer=notification";
+    let form = &site.form("/message?event=mailed&consumer=notification", "act").await;
     let terminal = String::from_utf8(tool.run(&["quarantine", "discard", "mailed", "--final"]).stderr).unwrap();
     for shown in [terminal, site.post("/final-discard", form, &site.origin).await.1] {
         let before_question = shown.split_once("cannot be undone").unwrap_or_default().0;

@@ -50,8 +50,8 @@ async fn the_page_is_live_and_only_its_own_forms_can_write() {
         assert!(shown.contains(r#"name="target" value="unknown""#), "{shown}");
         assert!(shown.contains(r#"href="message?event=unknown&amp;consumer=notification""#), "{shown}");
     }
-    let form = "event=unknown&consumer=notification&status=202&executed=true";
-    let (status, done) = site.post("/resolve", form, &site.origin).await;
+    let form = site.form("/trace?event=unknown", "resolve").await + "&status=202&executed=true";
+    let (status, done) = site.post("/resolve", &form, &site.origin).await;
     assert!(status == 200 && done.contains("resolve: 1 of 1 message"), "{status} {done}");
     wait_for_row(&stack, "unknown", "notification applied").await;
 
@@ -78,14 +78,16 @@ async fn resolve_a_call_that_stays_unknown(stack: &Stack, tool: &Tool<'_>, site:
         assert!(site.get(page).await.text().await.unwrap().contains("did not carry out the call of 20"), "{page}");
     }
 
-    let form = "event=twice&consumer=notification&status=200&executed=false";
-    assert!(post("/resolve", form).await.contains("resolve: 1 of 1"));
+    let not_executed = async || site.form("/trace?event=twice", "resolve").await + "&status=200&executed=false";
+    let form = not_executed().await;
+    assert!(post("/resolve", &form).await.contains("resolve: 1 of 1"));
     lose(2).await;
-    let asked = post("/resolve", form).await;
+    assert!(post("/resolve", &form).await.contains("failed again or was edited"));
+    let asked = post("/resolve", &not_executed().await).await;
     assert!(asked.contains("resolved an earlier call of this event") && !asked.contains("1 of 1"), "{asked}");
     assert!(post("/resolve", &hidden_fields(&asked, "resolve")).await.contains("resolve: 1 of 1"));
     lose(3).await;
-    assert!(post("/resolve", &hidden_fields(&asked, "resolve")).await.contains("Nothing was resolved yet"));
+    assert!(post("/resolve", &hidden_fields(&asked, "resolve")).await.contains("failed again or was edited"));
 
     let form = format!("{}&verb=executed&{UNTOUCHED}", site.select("/quarantine", &["twice"]).await);
     let asked = post("/selection", &form).await;
@@ -168,6 +170,4 @@ async fn garbage_is_not_discarded_together_with_what_customers_wait_for() {
     let form = format!("verb=discard&target={}", aws.json(&["quarantine", "list"]).1["list"].as_str().unwrap());
     let (_, refused) = site.post("/act", &form, &site.origin).await;
     assert!(refused.contains("different reasons (malformed, permanent)"), "{refused}");
-    let (_, refused) = site.post("/act", "verb=discard&target=1&consumer=c0", &site.origin).await;
-    assert!(refused.contains("several messages have this id"), "{refused}");
 }

@@ -142,7 +142,8 @@ async fn a_final_discard_shows_people_the_sources_and_json_only_the_ids() {
     assert_eq!(aws.ask(command).1["warnings"].as_object().unwrap().values().next(), Some(&json!(REJECTED)));
 
     let site = Site::open(&aws, &["ui", "--allow-writes"]).await;
-    let (_, page) = site.post("/final-discard", "target=s2&consumer=billing", &site.origin).await;
+    let form = site.form("/message?event=s2&consumer=billing", "act").await;
+    let (_, page) = site.post("/final-discard", &form, &site.origin).await;
     assert!(page.contains(">/tills#s4</a>"), "{page}");
 }
 

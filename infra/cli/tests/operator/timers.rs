@@ -64,10 +64,11 @@ async fn an_operator_lists_fires_and_cancels_timers() {
 
     // The page has shown a timer that was rescheduled since.
     let site = Site::open(&tool, &["ui", "--allow-writes"]).await;
+    let cancel = site.form("/timers", "timer").await + "&verb=cancel";
     let mut rescheduled = timer("Order#o-2", "other", 7200);
     rescheduled.insert("event_id".to_owned(), text("newer"));
     put(&stack, "timers", rescheduled).await;
-    let (_, refused) = site.post("/timer", "entity=Order%23o-2&event=event-other&verb=cancel", &site.origin).await;
+    let (_, refused) = site.post("/timer", &cancel, &site.origin).await;
     assert!(refused.contains("rescheduled in the meantime") && stack.items("timers").await.len() == 1, "{refused}");
     let read_only = Site::open(&tool, &["ui"]).await;
     assert_eq!(read_only.post("/timer", "entity=o-2&event=newer&verb=cancel", &read_only.origin).await.0, 403);

@@ -78,6 +78,8 @@ pub(crate) struct Preview {
     /// Epoch milliseconds, which also tell the calls of one event apart.
     pub(crate) started_at: i64,
     pub(crate) warning: Option<Text>,
+    /// Whether the call has a response, as after a resolution without a redrive.
+    pub(crate) is_answered: bool,
 }
 
 /// Records what a provider did with a call, and redrives the message.
@@ -138,7 +140,8 @@ pub(crate) async fn preview(
     consumer: Option<&str>,
 ) -> Result<Preview, Failure> {
     let found = find_call(aws, system, event, consumer).await?;
-    Ok(Preview { started_at: found.call.started_at, warning: warn_of_new_call(aws, &found).await? })
+    let is_answered = found.call.response.is_some();
+    Ok(Preview { started_at: found.call.started_at, is_answered, warning: warn_of_new_call(aws, &found).await? })
 }
 
 /// Returns a warning if the call has followed an earlier resolution. The operator may have asked the provider before this call.

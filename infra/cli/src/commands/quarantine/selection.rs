@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use oncebox::operations::Quarantine;
 
 use super::done::{Done, Outcome};
-use super::message::CHANGED;
+use super::message::{CHANGED, not_in_quarantine};
 use super::order::{fifo_in_order, is_standard};
 use super::saved_list::{self, SavedList};
 use crate::aws::Aws;
@@ -35,12 +35,10 @@ pub(crate) fn save(aws: &Aws, cases: &[Case]) -> Result<String, Failure> {
 }
 
 /// Refuses to discard a list with several reasons, in which garbage is mixed with what customers wait for.
-pub(crate) fn check_one_reason(target: &str) -> Result<(), Failure> {
+pub(crate) fn check_one_reason(list: &str) -> Result<(), Failure> {
     let mut reasons = BTreeSet::new();
-    if saved_list::is_list(target) {
-        for case in saved_list::read_list(target)? {
-            reasons.insert(case?.reason);
-        }
+    for case in saved_list::read_list(list)? {
+        reasons.insert(case?.reason);
     }
     if reasons.len() <= 1 {
         return Ok(());
@@ -49,12 +47,28 @@ pub(crate) fn check_one_reason(target: &str) -> Result<(), Failure> {
     Err(Failure::Usage(text!("the messages have different reasons ({reasons}); discard one reason at a time")))
 }
 
-/// Refuses an id that names several messages, where the page has shown one.
-pub(crate) async fn check_one_message(aws: &Aws, system: &System, target: &str, consumer: &str) -> Result<(), Failure> {
-    if !saved_list::is_list(target) && quarantined::find(aws, system, target, Some(consumer)).await?.len() > 1 {
-        return Err(Failure::Usage("several messages have this id; select yours in the list of the quarantine".into()));
+/// Returns the message of an event that has this fingerprint, or an error if it has changed or left.
+pub(crate) async fn find_shown(
+    aws: &Aws,
+    system: &System,
+    event: &str,
+    consumer: &str,
+    fingerprint: u64,
+) -> Result<Case, Failure> {
+    let found = quarantined::find(aws, system, event, Some(consumer)).await?;
+    if found.is_empty() {
+        return Err(not_in_quarantine(system, event));
     }
-    Ok(())
+    let mut cases = found.iter().map(|(table, summary)| Case::new(system, table, summary));
+    cases.find(|case| case.fingerprint() == fingerprint).ok_or_else(|| Failure::Usage(CHANGED.into()))
+}
+
+/// Refuses a list that newer ones have replaced. A command would take its name for the id of an event.
+pub(crate) fn check_is_kept(list: &str) -> Result<(), Failure> {
+    if saved_list::is_list(list) {
+        return Ok(());
+    }
+    Err(Failure::Usage("This page is too old. Open the quarantine, and select the messages again.".into()))
 }
 
 /// Runs a command for each message of a list that has not changed since the list was made.

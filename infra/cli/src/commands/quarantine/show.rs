@@ -52,6 +52,8 @@ pub(crate) struct Detail {
     pub(crate) message_group: Option<String>,
     #[serde(skip)]
     pub(crate) is_fifo: bool,
+    #[serde(skip)]
+    pub(crate) fingerprint: u64,
 }
 
 /// Shows the messages, with their bodies only on request, which is recorded.
@@ -130,6 +132,7 @@ async fn detail(aws: &Aws, case: &Case, reader: Option<&str>) -> Result<Option<D
         message_attributes: if with_body { message.attributes } else { MessageAttributes::new() },
         message_group: message.message_group.filter(|_| with_body),
         is_fifo: case.is_fifo,
+        fingerprint: quarantined::fingerprint(&case.table, &case.key(), last_failed_at),
     }))
 }
 

@@ -113,6 +113,9 @@ pub(crate) struct Step {
     /// Whether the order of a quarantined message counts.
     #[serde(skip)]
     pub(crate) is_fifo: bool,
+    /// That of a quarantined message, if a function of the system owns it.
+    #[serde(skip)]
+    pub(crate) fingerprint: Option<u64>,
     /// Whether the event of a quarantined message has been applied since, so that only the message is left.
     #[serde(skip)]
     pub(crate) is_applied_since: bool,
@@ -207,6 +210,7 @@ impl Step {
             reason: None,
             open_call: None,
             is_fifo: false,
+            fingerprint: None,
             is_applied_since: false,
             replays_to: None,
             conditional: None,

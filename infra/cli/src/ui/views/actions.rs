@@ -25,6 +25,8 @@ const BOTH_DISCARDS: &str = "Only a final discard stops later copies. \
 
 /// What decides the buttons of one message, and their questions.
 pub(super) struct Standing {
+    /// Binds each button to the message as the page shows it.
+    pub(super) fingerprint: u64,
     pub(super) needs_resolution: bool,
     /// The start of its call, if it has one that could be read.
     pub(super) call_started_at: Option<i64>,
@@ -43,7 +45,7 @@ pub(super) fn of_message(
     event: &str,
     consumer: &str,
     scope: &Options,
-    Standing { needs_resolution, call_started_at, is_fifo }: Standing,
+    Standing { fingerprint, needs_resolution, call_started_at, is_fifo }: Standing,
     allow_writes: bool,
 ) -> Markup {
     if !allow_writes {
@@ -52,9 +54,10 @@ pub(super) fn of_message(
     let call = call_started_at.map_or_else(|| "the call".to_owned(), call_of);
     html! {
         @if needs_resolution {
-            form.fields method="post" action="resolve" {
+            form.fields method="post" action="resolve" autocomplete="off" {
                 input type="hidden" name="event" value=(event);
                 input type="hidden" name="consumer" value=(consumer);
+                input type="hidden" name="shown" value=(fingerprint);
                 (response())
                 button name="executed" value="true" data-confirm=(resolve_question(&call, true)) { "The call was carried out" }
                 button name="executed" value="false" data-confirm=(resolve_question(&call, false)) { "The call was not carried out" }
@@ -63,6 +66,7 @@ pub(super) fn of_message(
         form.fields method="post" action="act" {
             input type="hidden" name="target" value=(event);
             input type="hidden" name="consumer" value=(consumer);
+            input type="hidden" name="shown" value=(fingerprint);
             @if !needs_resolution {
                 button.primary name="verb" value="redrive" data-confirm=[is_fifo.then(|| redrive_question("the message", true))] { "Redrive" }
             }
@@ -147,6 +151,7 @@ pub(in crate::ui) fn resolve_again(form: &Resolution, started_at: i64, warning: 
     let fields = html! {
         input type="hidden" name="event" value=(form.event);
         input type="hidden" name="consumer" value=(form.consumer);
+        input type="hidden" name="shown" value=(form.shown);
         input type="hidden" name="executed" value=(form.executed);
         input type="hidden" name="status" value=(form.status);
         input type="hidden" name="response" value=(form.response);

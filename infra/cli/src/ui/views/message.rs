@@ -15,6 +15,7 @@ use crate::wording::{count, printable, stored_error};
 
 pub(crate) fn page(details: &Details, call_started_at: Option<i64>, scope: &Options, allow_writes: bool) -> Markup {
     let standing = |message: &Detail| Standing {
+        fingerprint: message.fingerprint,
         needs_resolution: message.reason == Reason::Unknown.as_str(),
         call_started_at,
         is_fifo: message.is_fifo,
@@ -72,17 +73,18 @@ fn history(message: &Detail) -> Markup {
     html! { dl.facts { @for (at, text) in entries { dt { (timestamp(at)) } dd { (printable(&text)) } } } }
 }
 
-fn body(Detail { id, consumer, body, .. }: &Detail, allow_writes: bool) -> Markup {
+fn body(Detail { id, consumer, body, fingerprint: shown, .. }: &Detail, allow_writes: bool) -> Markup {
     html! {
         @match body {
             None => div.fields {
                 a.button href={ (actions::message_address(id, consumer)) "&body=true" } { "Show the body" }
                 p.muted { "It can contain personal data, so the history records that you read it." }
             },
-            Some(body) if allow_writes => form method="post" action="edit" {
+            Some(body) if allow_writes => form method="post" action="edit" autocomplete="off" {
                 input type="hidden" name="event" value=(id);
                 input type="hidden" name="consumer" value=(consumer);
-                input type="hidden" name="shown" value=(fingerprint(body));
+                input type="hidden" name="shown" value=(shown);
+                input type="hidden" name="shown_body" value=(fingerprint(body));
                 // A browser drops the first line break.
                 textarea name="body" rows="8" aria-label="Body" spellcheck="false" { "\n" (body) }
                 button data-confirm="Replace the body in quarantine?" { "Replace the body" }

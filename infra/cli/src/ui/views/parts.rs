@@ -65,6 +65,16 @@ pub(crate) fn failure(failure: &Failure) -> Markup {
     banner(Tone::Bad, headline, html! { p role="alert" { (printable(&failure.to_string())) } })
 }
 
+/// Shows the answer to a form again, if it is still kept.
+pub(crate) fn earlier_answer(answer: Option<&Markup>) -> Markup {
+    html! {
+        @match answer {
+            Some(answer) => { p.muted { "This is the earlier answer. Nothing was repeated." } (answer) },
+            None => { (empty(true, "This page is too old", "Its answer is no longer kept. Nothing was repeated.")) },
+        }
+    }
+}
+
 pub(crate) fn unread(gaps: &[Text]) -> Markup {
     let list = html! { ul { @for gap in gaps { li { (printable(gap)) } } } };
     html! { @if !gaps.is_empty() { (banner(Tone::Warning, "This answer is incomplete", list)) } }

@@ -112,7 +112,9 @@ fn step(event: &Event, step: &Step, axis: &Axis, scope: &Options, allow_writes: 
                     strong { @if step.is_applied_since { "Applied since" } @else { "Stopped here" } }
                     (next_steps(&step.next))
                     @if step.what == What::Quarantined {
-                        (actions::of_message(&event.target, &step.who, scope, standing(step), allow_writes))
+                        @if let Some(standing) = standing(step) {
+                            (actions::of_message(&event.target, &step.who, scope, standing, allow_writes))
+                        }
                         a href=(actions::message_address(&event.target, &step.who)) { "Show the message" }
                     }
                 }
@@ -138,6 +140,11 @@ impl Axis {
     }
 }
 
-fn standing(step: &Step) -> Standing {
-    Standing { needs_resolution: step.open_call.is_some(), call_started_at: step.open_call, is_fifo: step.is_fifo }
+fn standing(step: &Step) -> Option<Standing> {
+    Some(Standing {
+        fingerprint: step.fingerprint?,
+        needs_resolution: step.open_call.is_some(),
+        call_started_at: step.open_call,
+        is_fifo: step.is_fifo,
+    })
 }

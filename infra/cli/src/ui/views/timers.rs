@@ -89,7 +89,7 @@ fn address(timer: &Shown) -> String {
     format!("timer?entity={}&event={}", encoded(&timer.aggregate), encoded(&timer.event_id))
 }
 
-/// The form names the event, so it never changes a timer that was rescheduled after the page was shown.
+/// The form names the event and its time, so it never changes a timer that was fired or rescheduled after the page was shown.
 fn buttons(timer: &Shown, allow_writes: bool, link: Markup) -> Markup {
     let subject = printable(&format!("the timer {} of {}", timer.name, timer.aggregate));
     html! {
@@ -97,6 +97,7 @@ fn buttons(timer: &Shown, allow_writes: bool, link: Markup) -> Markup {
             @if allow_writes {
                 input type="hidden" name="entity" value=(timer.aggregate);
                 input type="hidden" name="event" value=(timer.event_id);
+                input type="hidden" name="due_at" value=(timer.due_at);
                 @if timer.problem.is_none() {
                     button name="verb" value="fire" data-confirm={ "Fire " (subject) " now?" } { "Fire now" }
                 }

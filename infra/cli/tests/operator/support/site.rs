@@ -59,11 +59,25 @@ impl Site {
         hidden_fields(&page, "selection") + &String::from_iter(ids.iter().map(tick))
     }
 
+    /// Returns the hidden fields of a page's first form that is sent to `action`.
+    pub(crate) async fn form(&self, path: &str, action: &str) -> String {
+        hidden_fields(&self.read_until(path, "</html>").await.0, action)
+    }
+
+    /// Sends a form, and follows its redirect.
     pub(crate) async fn post(&self, path: &str, form: &str, origin: &str) -> (u16, String) {
+        let mut response = self.submit(path, form, origin).await;
+        if response.status() == 303 {
+            let result = format!("/{}", response.headers()["location"].to_str().unwrap());
+            response = self.get(&result).await;
+        }
+        (response.status().as_u16(), response.text().await.unwrap())
+    }
+
+    pub(crate) async fn submit(&self, path: &str, form: &str, origin: &str) -> reqwest::Response {
         let request = self.client.post(format!("{}{path}", self.page)).body(form.to_owned());
         let request = request.header("cookie", &self.cookie).header("origin", origin);
-        let response = request.header("content-type", "application/x-www-form-urlencoded").send().await.unwrap();
-        (response.status().as_u16(), response.text().await.unwrap())
+        request.header("content-type", "application/x-www-form-urlencoded").send().await.unwrap()
     }
 }
 
