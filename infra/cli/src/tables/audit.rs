@@ -17,6 +17,8 @@ use crate::text::text;
 /// The name of both kinds of discard, because every release looks for it.
 pub(crate) const DISCARD: &str = "discard";
 pub(crate) const REDRIVE: &str = "redrive";
+/// The attribute of a record whose action has changed nothing.
+const REFUSED_AT: &str = "refused_at";
 
 /// What a person did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -36,9 +38,29 @@ pub(crate) struct Cause {
     pub(crate) error: String,
 }
 
+/// A row that was written before its action.
+pub(crate) struct Record {
+    table: String,
+    row: Item,
+}
+
+impl Record {
+    /// Notes that the action has changed nothing, so that no history shows it.
+    pub(crate) async fn mark_refused(mut self, aws: &Aws) -> Result<(), Failure> {
+        self.row.insert(REFUSED_AT.to_owned(), AttributeValue::N(aws.database.now().as_millisecond().to_string()));
+        self.put(aws).await
+    }
+
+    async fn put(&self, aws: &Aws) -> Result<(), Failure> {
+        let put = Put::builder().table_name(&self.table).set_item(Some(self.row.clone())).build();
+        let put = put.map_err(Failure::of("record the action"))?;
+        aws.database.store().put(put).await.map_err(Failure::of("record who did this"))
+    }
+}
+
 /// Records an action before it is carried out, so that none is missing. It can fail afterwards.
 pub(crate) async fn record(aws: &Aws, table: &str, subject: &str, user: &str, action: &str) -> Result<(), Failure> {
-    write(aws, table, subject, user, action, Item::new()).await.map_err(nothing_done)
+    write(aws, table, subject, user, action, Item::new()).await.map(drop).map_err(nothing_done)
 }
 
 /// Records an action on an entity or one of its timers, if the system has a quarantine table.
@@ -60,13 +82,13 @@ pub(crate) async fn record_repair(
     entry: &Entry,
     user: &str,
     action: &str,
-) -> Result<(), Failure> {
+) -> Result<Record, Failure> {
     write(aws, table, &entry.key.pk, user, action, cause_of(entry)).await.map_err(nothing_done)
 }
 
 /// Records a final discard once its inbox row is written. The record of a refused one would keep replays from sending the event.
 pub(crate) async fn record_final_discard(aws: &Aws, table: &str, entry: &Entry, user: &str) -> Result<(), Failure> {
-    write(aws, table, &entry.key.pk, user, DISCARD, cause_of(entry)).await
+    write(aws, table, &entry.key.pk, user, DISCARD, cause_of(entry)).await.map(drop)
 }
 
 /// Returns whether a message can be an edited one. A copy that arrives after the edited message was discarded is not.
@@ -86,20 +108,27 @@ fn cause_of(entry: &Entry) -> Item {
     ])
 }
 
-async fn write(aws: &Aws, table: &str, subject: &str, user: &str, action: &str, more: Item) -> Result<(), Failure> {
+async fn write(
+    aws: &Aws,
+    table: &str,
+    subject: &str,
+    user: &str,
+    action: &str,
+    mut row: Item,
+) -> Result<Record, Failure> {
     let now = aws.database.now();
     let text = |text: &str| AttributeValue::S(text.to_owned());
-    let put = Put::builder()
-        .table_name(table)
-        .set_item(Some(more))
-        .item("pk", text(&format!("audit#{subject}")))
-        .item("sk", text(&format!("{now}#{}", aws.database.new_id())))
-        .item("at", AttributeValue::N(now.as_millisecond().to_string()))
-        .item("user", text(user))
-        .item("action", text(action))
-        .build()
-        .map_err(Failure::of("record the action"))?;
-    aws.database.store().put(put).await.map_err(Failure::of("record who did this"))
+    let own = [
+        ("pk", text(&format!("audit#{subject}"))),
+        ("sk", text(&format!("{now}#{}", aws.database.new_id()))),
+        ("at", AttributeValue::N(now.as_millisecond().to_string())),
+        ("user", text(user)),
+        ("action", text(action)),
+    ];
+    row.extend(own.map(|(name, value)| (name.to_owned(), value)));
+    let record = Record { table: table.to_owned(), row };
+    record.put(aws).await?;
+    Ok(record)
 }
 
 /// Returns what was done with the entities that have this id.
@@ -122,7 +151,11 @@ pub(crate) fn message_of(row: &Item) -> Option<(&str, &str)> {
     row.get("pk")?.as_s().ok()?.strip_prefix("audit#")?.split_once('#')
 }
 
+/// Returns the action of a row, unless it was refused.
 pub(crate) fn read(row: &Item) -> Option<Action> {
+    if row.contains_key(REFUSED_AT) {
+        return None;
+    }
     let text = |name| row.get(name)?.as_s().ok().cloned();
     let time = |name| row.get(name)?.as_n().ok()?.parse().ok();
     let cause = time("failed_at").zip(text("error")).map(|(failed_at, error)| Cause { failed_at, error });

@@ -3,15 +3,16 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use axum::Router;
 use oncebox::time::{Clock, SystemClock};
 use oncebox_testing::{item, number, text};
 use oncebox_tests::{Behaviour, ProviderServer, Stack};
 
-use crate::support::aws::{patient_stack, queue_name};
+use crate::support::aws::{patient_stack, queue_name, serve};
 use crate::support::fake::{FakeAws, page_of};
 use crate::support::rows::{create_account, create_stock, put, quarantined, timer, write};
 use crate::support::site::{Site, UNTOUCHED, hidden_fields};
@@ -56,6 +57,7 @@ async fn the_page_is_live_and_only_its_own_forms_can_write() {
     wait_for_row(&stack, "unknown", "notification applied").await;
 
     resolve_a_call_that_stays_unknown(&stack, &tool, &site, &mail).await;
+    resolve_a_call_after_a_colleague(&stack, &tool, &site, &mail).await;
 
     let read_only = Site::open(&tool, &["ui"]).await;
     assert_eq!(read_only.post("/switch", "consumer=billing&enable=false", &read_only.origin).await.0, 403);
@@ -96,6 +98,37 @@ async fn resolve_a_call_that_stays_unknown(stack: &Stack, tool: &Tool<'_>, site:
     assert!(post("/selection", &hidden_fields(&asked, "selection")).await.contains("resolve: 1 of 1"));
     wait_for_row(stack, "twice", "notification applied").await;
     assert_eq!(mails(), 3);
+}
+
+/// A colleague resolves a call without a redrive, while a command and a page have it open.
+async fn resolve_a_call_after_a_colleague(stack: &Stack, tool: &Tool<'_>, site: &Site, mail: &ProviderServer) {
+    const MESSAGE: &str = "/message?event=raced&consumer=notification";
+    mail.provider.behave([Behaviour::Cut { work: true }]);
+    write(stack, "PaymentCaptured", "raced", "a-1").await;
+    let is_unknown = async || tool.json(&["trace", "raced"]).1["next"].to_string().contains("--not-executed");
+    wait_for_row(stack, "raced", "notification quarantined").await;
+    stack.wait_for("an unknown call", is_unknown).await;
+    let older_tab = site.form(MESSAGE, "resolve").await + "&status=200&executed=true";
+
+    // The command asks STS for its user after it has read the call.
+    let colleague = tool.command(&["quarantine", "resolve", "raced", "--executed", "--no-redrive", "--yes"]);
+    let colleague = Arc::new(Mutex::new(Some(colleague)));
+    let identify = move || {
+        if let Some(mut colleague) = colleague.lock().unwrap().take() {
+            assert!(colleague.output().unwrap().status.success());
+        }
+        let result = "<GetCallerIdentityResult><Arn>arn:aws:iam::1:user/late</Arn></GetCallerIdentityResult>";
+        std::future::ready(format!("<GetCallerIdentityResponse>{result}</GetCallerIdentityResponse>"))
+    };
+    let endpoint = Some(("AWS_ENDPOINT_URL_STS", serve(Router::new().fallback(identify)).await));
+    let late = Tool { endpoint, ..Tool::new(stack, "page") };
+    let refused = late.run(&["quarantine", "resolve", "raced", "--not-executed", "--yes"]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("could not resolve"), "{refused:?}");
+    let (_, refused) = site.post("/resolve", &older_tab, &site.origin).await;
+    assert!(refused.contains("already has a response"), "{refused}");
+
+    let (story, _) = site.read_until("/trace?event=raced", "</html>").await;
+    assert!(story.matches("resolved as").count() == 1 && story.contains("resolved as executed"), "{story}");
 }
 
 /// Runs `browser/test.js`, and changes the system when it asks.

@@ -142,3 +142,27 @@ async fn a_consumer_is_not_paused_or_resumed_twice() {
         assert!(answer.contains(refusal) && writes(&aws) == 0, "{answer}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tab_whose_list_is_no_longer_kept_says_that_it_is_too_old() {
+    let (aws, site) = shop(&["e-1"]).await;
+    let (all, selected) = (site.form("/quarantine", "act").await, site.select("/quarantine", &["api#e-1"]).await);
+    for _ in 0..25 {
+        site.read_until("/quarantine", "</html>").await;
+    }
+    for (path, form) in [("/act", &all), ("/final-discard", &all), ("/selection", &selected)] {
+        let (_, answer) = site.post(path, &format!("{form}&verb=discard&{UNTOUCHED}"), &site.origin).await;
+        assert!(answer.contains("This page is too old") && writes(&aws) == 0, "{answer}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_without_an_id_finds_no_message_that_lacks_an_entity() {
+    let (aws, site) = shop(&["e-1"]).await;
+    let mut row = aws.account().tables[QUARANTINE][0].clone();
+    row.remove("aggregate_id");
+    set_message(&aws, &row);
+    for search in ["Order%23", "%23"] {
+        site.read_until(&format!("/trace?event={search}"), "Nothing was found").await;
+    }
+}

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
 use oncebox::http::Response;
-use oncebox::operations::{Entry, PendingCall, PendingCalls, Quarantine, Resolution};
+use oncebox::operations::{Entry, PendingCall, PendingCallError, PendingCalls, Quarantine, Resolution};
 use oncebox::time::Deadline;
 
 use super::done::{Done, EventName};
@@ -116,13 +116,21 @@ pub(crate) async fn resolve(
         Resolution::Refused => "resolve as refused",
         _ => "resolve as not executed",
     };
+    let mut records = Vec::new();
     for (table, _, entry) in &entries {
-        audit::record_repair(aws, table, entry, &user, action).await?;
+        records.push(audit::record_repair(aws, table, entry, &user, action).await?);
     }
 
     let deadline = Deadline::after(aws.database.now(), TIMEOUT);
     // After a crash between the two, the message is still in quarantine, and a redrive is enough.
-    calls.resolve(&call, resolution, deadline).await.map_err(Failure::of("resolve the call"))?;
+    let resolved = calls.resolve(&call, resolution, deadline).await;
+    // A colleague or a delivery was faster. After another error, the resolution can have been stored.
+    if matches!(resolved, Err(PendingCallError::Changed)) {
+        for record in records {
+            aws.gaps.note(record.mark_refused(aws).await);
+        }
+    }
+    resolved.map_err(Failure::of("resolve the call"))?;
     if arguments.no_redrive {
         return Ok(Done { done: selected, is_held: true, ..done });
     }

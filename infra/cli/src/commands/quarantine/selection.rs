@@ -17,6 +17,7 @@ use crate::text::text;
 
 /// Saves the messages of a list that have these fingerprints as a new list, and returns its name.
 pub(crate) fn pick(aws: &Aws, list: &str, fingerprints: &BTreeSet<u64>) -> Result<String, Failure> {
+    check_is_kept(list)?;
     let mut cases = Vec::new();
     for case in saved_list::read_list(list)? {
         cases.extend(Some(case?).filter(|case| fingerprints.contains(&case.fingerprint())));

@@ -114,6 +114,10 @@ pub(super) async fn find(aws: &Aws, system: &System, publishing: &System, text: 
 
 async fn find_id(aws: &Aws, system: &System, id: &str, rows: Vec<Row>) -> Vec<Lead> {
     let mut leads: Vec<Lead> = rows.into_iter().map(Lead::of_row).collect();
+    // Every message without an entity would match.
+    if id.is_empty() {
+        return leads;
+    }
     let (quarantined, failed) = futures::join!(in_quarantine(aws, system, id), in_logs(aws, system, id));
     for lead in aws.gaps.note(quarantined).into_iter().flatten().chain(failed) {
         if let Some(known) = leads.iter_mut().find(|known| known.is(&lead)) {
