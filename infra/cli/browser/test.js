@@ -61,6 +61,7 @@ async function seeAProblemArrive() {
 async function pauseAndResume() {
   await person.follow("link", "Overview");
   await person.follow("button", "Pause", "billing gets no new messages");
+  assert.equal(person.lastQuestion, "Stop delivering messages to billing?");
   await person.follow("link", "Back to the overview");
   await person.waitFor("billing was paused");
   assert.equal(await page.locator(".edges path").count(), 6, "lines from the outbox to the topic, and to five consumers");
@@ -80,6 +81,7 @@ async function discard([first, second]) {
   await person.follow("link", first, first);
   await person.follow("button", "Discard", "discard: 1 of 1 message");
   await select(second);
+  await page.locator("#resolve [name=status]").evaluate((status) => (status.value = ""));
   await person.follow("button", "Discard selected", "discard: 1 of 1 message");
   assert(person.lastQuestion.startsWith(`Remove 1 message (${second}) for ever`), person.lastQuestion);
   await page.goBack();
@@ -177,6 +179,12 @@ async function tabBackwardsUnderTheBar() {
 
 async function findNothing() {
   await person.follow("link", "Quarantine", "No message is in quarantine");
+  const size = page.viewportSize();
+  await page.setViewportSize({ width: 320, height: 600 });
+  const heights = await page.locator("nav a").evaluateAll((links) => links.map((link) => link.offsetHeight));
+  assert(Math.max(...heights) < 40, "the navigation breaks inside a word");
+  await person.inspect("narrow");
+  await page.setViewportSize(size);
   await person.inspect("empty");
   await page.goto(new URL(`message?event=${encodeURIComponent(MARKUP)}`, page.url()).href);
   await person.waitFor(`${MARKUP} is not in quarantine`);

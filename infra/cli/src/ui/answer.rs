@@ -9,7 +9,7 @@ use super::request::{Change, Deliveries, Request, Selected, SelectedTimer, Submi
 use super::submissions::Submissions;
 use super::views::{self, frame, parts};
 use crate::aws::Aws;
-use crate::commands::quarantine::{list, resolve, show};
+use crate::commands::quarantine::{list, show};
 use crate::commands::status::figures::MAX_COUNTED;
 use crate::commands::{doctor, switch, timers, trace};
 use crate::deployment::discovery;
@@ -80,9 +80,11 @@ impl Ui<'_> {
                 let only = Some(&*consumer).filter(|consumer| !consumer.is_empty());
                 let system = find().await?;
                 let details = show::show(aws, &system, &event, only, body).await?;
-                // Without the call, the question only lacks its time.
-                let call = resolve::preview(aws, &system, &event, only).await.ok();
-                views::message::page(&details, call.map(|call| call.started_at), &system.scope, self.allow_writes)
+                let mut open_calls = Vec::new();
+                for message in &details.messages {
+                    open_calls.push(aws.gaps.note(repair::open_call(aws, &system, message).await).flatten());
+                }
+                views::message::page(&details, &open_calls, &system.scope, self.allow_writes)
             }
             Request::Quarantine(search) => {
                 let (system, filter) = (find().await?, search.filter());

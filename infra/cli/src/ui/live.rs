@@ -28,6 +28,8 @@ use crate::text::Text;
 const REFRESH: Duration = Duration::from_secs(2);
 /// A look that takes long is expensive, so the next one waits for this many times as long.
 const REST: u32 = 10;
+/// A look also takes long if a request hangs, and the overview must not stay old after that.
+const MAX_REST: Duration = Duration::from_secs(30);
 /// How long settings and metrics are used. CloudWatch bills each request, and has a new value once a minute.
 const MAX_AGE: Duration = Duration::from_secs(60);
 
@@ -122,8 +124,12 @@ async fn look(
     let (gaps, now) = ([gaps.clone(), aws.gaps.all()].concat(), aws.database.now());
     (
         overview::live(&Snapshot { system, channels, broken, left_out, health, metrics }, &gaps, now),
-        REFRESH.max(start.elapsed() * REST),
+        rest_after(start.elapsed()),
     )
+}
+
+fn rest_after(look: Duration) -> Duration {
+    (look * REST).clamp(REFRESH, MAX_REST)
 }
 
 fn loading() -> String {

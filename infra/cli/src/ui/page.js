@@ -87,6 +87,8 @@ if (selection) for (const name of ["change", "pageshow"]) addEventListener(name,
 addEventListener("submit", (event) => {
   let question = event.submitter?.dataset.confirm;
   if (event.target === selection) question = question?.replace("{selected}", selectedMessages);
+  const consumer = event.target.querySelector("select[name=consumer]");
+  if (consumer) question = question?.replace("{selected}", () => consumer.value);
   if (question && !confirm(question)) event.preventDefault();
 });
 

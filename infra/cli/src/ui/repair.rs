@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 
 use maud::Markup;
+use oncebox::quarantine::Reason;
 
 use super::request::{Action, FinalDiscard, NewBody, Picked, PickedVerb, Repair, Resolution};
 use super::views::actions;
@@ -14,6 +15,7 @@ use crate::commands::quarantine::done::Done;
 use crate::commands::quarantine::edit::{self, Edit};
 use crate::commands::quarantine::filter::TextFilter;
 use crate::commands::quarantine::resolve::{self, Resolve};
+use crate::commands::quarantine::show::Detail;
 use crate::commands::quarantine::targets::Targets;
 use crate::commands::quarantine::{final_discard, selection};
 use crate::deployment::system::System;
@@ -25,6 +27,8 @@ use crate::text::Text;
 pub(super) const ASKED: Writing = Writing { dry_run: false, yes: true };
 /// Messages per second.
 const RATE: u32 = 50;
+/// Stories to which a result links.
+const MAX_STORIES: usize = 5;
 
 /// The person in front of the page, whose form has all answers.
 pub(super) enum Form<'a> {
@@ -57,13 +61,17 @@ impl Operator for Form<'_> {
 }
 
 pub(super) async fn run(aws: &Aws, system: &System, repair: Repair) -> Result<Markup, Failure> {
-    let done = match repair {
+    let (events, done) = match repair {
         Repair::Act(Action { target, consumer, shown, verb }) => {
-            act(aws, system, &list_of(aws, system, target, &consumer, shown).await?, verb).await
+            let list = list_of(aws, system, target, &consumer, shown).await?;
+            (selection::first_ids(&list, MAX_STORIES), act(aws, system, &list, verb).await)
         }
         Repair::Edit(new) => {
             selection::find_shown(aws, system, &new.event, &new.consumer, new.shown).await?;
-            edit(aws, system, new.event.clone(), new.consumer.clone(), Form::Body(&new)).await
+            (
+                vec![new.event.clone()],
+                edit(aws, system, new.event.clone(), new.consumer.clone(), Form::Body(&new)).await,
+            )
         }
         Repair::Resolve(resolution) => {
             selection::find_shown(aws, system, &resolution.event, &resolution.consumer, resolution.shown).await?;
@@ -72,7 +80,7 @@ pub(super) async fn run(aws: &Aws, system: &System, repair: Repair) -> Result<Ma
             if let Some(warning) = call.warning.filter(|_| resolution.warned_of != Some(call.started_at)) {
                 return Ok(actions::resolve_again(&resolution, call.started_at, &warning));
             }
-            resolve(aws, system, resolution).await
+            (vec![resolution.event.clone()], resolve(aws, system, resolution).await)
         }
         Repair::Selection(picked) => return repair_picked(aws, system, &picked).await,
         Repair::FinalDiscard(FinalDiscard { target, consumer, shown, confirmed }) => {
@@ -80,7 +88,20 @@ pub(super) async fn run(aws: &Aws, system: &System, repair: Repair) -> Result<Ma
             return discard_finally(aws, system, &list, confirmed).await;
         }
     };
-    Ok(actions::done(&done?))
+    Ok(actions::done(&done?, &events))
+}
+
+/// Returns the start of a message's call, if only the provider knows the outcome.
+pub(super) async fn open_call(aws: &Aws, system: &System, message: &Detail) -> Result<Option<i64>, Failure> {
+    if message.reason != Reason::Unknown.as_str() {
+        return Ok(None);
+    }
+    // A resolution without a redrive leaves the reason, and gives the call a response or removes it.
+    match resolve::preview(aws, system, &message.id, Some(&message.consumer)).await {
+        Ok(call) => Ok((!call.is_answered).then_some(call.started_at)),
+        Err(Failure::Usage(_)) => Ok(None),
+        Err(unread) => Err(unread),
+    }
 }
 
 /// Returns the saved list of what a page has shown. A command leaves a message of a list alone if it has changed.
@@ -100,6 +121,7 @@ async fn list_of(
 async fn repair_picked(aws: &Aws, system: &System, picked: &Picked) -> Result<Markup, Failure> {
     let fingerprints = picked.rows.keys().filter_map(|row| row.parse().ok()).collect();
     let list = selection::pick(aws, &picked.list, &fingerprints)?;
+    let events = selection::first_ids(&list, MAX_STORIES);
     let done = match picked.verb {
         PickedVerb::Redrive => act(aws, system, &list, Verb::Redrive).await,
         PickedVerb::Discard => act(aws, system, &list, Verb::Discard).await,
@@ -109,13 +131,15 @@ async fn repair_picked(aws: &Aws, system: &System, picked: &Picked) -> Result<Ma
             selection::for_each(aws, system, &list, "edit", one).await
         }
         PickedVerb::Executed | PickedVerb::NotExecuted => {
+            let status =
+                picked.status.parse().map_err(|_| Failure::Usage("state the status of the response".into()))?;
             let warnings = warnings_of_calls(aws, system, &list).await?;
             // Each warning has the time of its call.
             let shown = fingerprint(&String::from_iter(warnings.iter().map(|(event, text)| format!("{event} {text}"))));
             if !warnings.is_empty() && picked.warned_of != Some(shown) {
                 return Ok(actions::resolve_picked_again(picked, &warnings, shown));
             }
-            let (executed, status) = (picked.verb == PickedVerb::Executed, picked.status);
+            let executed = picked.verb == PickedVerb::Executed;
             let one = async |case: Case| {
                 let (shown, response) = (case.fingerprint(), picked.response.clone());
                 let Case { id: event, owner: consumer, .. } = case;
@@ -125,7 +149,7 @@ async fn repair_picked(aws: &Aws, system: &System, picked: &Picked) -> Result<Ma
             selection::for_each(aws, system, &list, "resolve", one).await
         }
     };
-    Ok(actions::done(&done?))
+    Ok(actions::done(&done?, &events))
 }
 
 /// Returns each event of a list whose call has a warning, or could not be read.
@@ -156,13 +180,13 @@ async fn act(aws: &Aws, system: &System, list: &str, verb: Verb) -> Result<Done,
 async fn discard_finally(aws: &Aws, system: &System, list: &str, confirmed: bool) -> Result<Markup, Failure> {
     selection::check_one_reason(list)?;
 
-    let targets = targets(list);
+    let (targets, events) = (targets(list), selection::first_ids(list, MAX_STORIES));
     if confirmed {
-        return Ok(actions::done(&final_discard::run(aws, system, &Form::Confirmed, &targets).await?));
+        return Ok(actions::done(&final_discard::run(aws, system, &Form::Confirmed, &targets).await?, &events));
     }
     let plan = final_discard::plan(aws, system, &Form::Confirmed, &targets).await?;
     if plan.open.is_empty() {
-        return Ok(actions::nothing_to_discard(&plan));
+        return Ok(actions::nothing_to_discard(&plan, &events));
     }
     // The answer covers only these messages, even if the consumer accepts a refused one by then.
     Ok(actions::final_question(&plan, &selection::save(aws, &plan.open)?, &system.scope))

@@ -114,7 +114,8 @@ pub(super) struct Picked {
     pub(super) verb: PickedVerb,
     pub(super) find: String,
     pub(super) replacement: String,
-    pub(super) status: u16,
+    /// Any text, because it is also sent with the buttons that do not need it.
+    pub(super) status: String,
     pub(super) response: String,
     /// The fingerprint of the warnings that the person has seen.
     pub(super) warned_of: Option<u64>,

@@ -3,9 +3,9 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use oncebox::time::{Clock, SystemClock};
@@ -129,6 +129,11 @@ async fn resolve_a_call_after_a_colleague(stack: &Stack, tool: &Tool<'_>, site: 
 
     let (story, _) = site.read_until("/trace?event=raced", "</html>").await;
     assert!(story.matches("resolved as").count() == 1 && story.contains("resolved as executed"), "{story}");
+
+    let (message, _) = site.read_until(MESSAGE, "</html>").await;
+    assert!(message.contains(">Redrive<") && !message.contains("The call was carried out"), "{message}");
+    site.post("/act", &(hidden_fields(&message, "act") + "&verb=redrive"), &site.origin).await;
+    wait_for_row(stack, "raced", "notification applied").await;
 }
 
 /// Runs `browser/test.js`, and changes the system when it asks.
@@ -203,4 +208,23 @@ async fn garbage_is_not_discarded_together_with_what_customers_wait_for() {
     let form = format!("verb=discard&target={}", aws.json(&["quarantine", "list"]).1["list"].as_str().unwrap());
     let (_, refused) = site.post("/act", &form, &site.origin).await;
     assert!(refused.contains("different reasons (malformed, permanent)"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_slow_request_the_overview_is_soon_read_again() {
+    const HANG: Duration = Duration::from_secs(8);
+    let has_hung = AtomicBool::new(false);
+    let aws = FakeAws::start(1, move |call, answer| {
+        if call.is("Scan", "quarantine") && !has_hung.swap(true, Ordering::SeqCst) {
+            answer.delay = HANG;
+        }
+    })
+    .await;
+    let site = Site::open(&aws, &["ui"]).await;
+    let (mut events, mut shown, mut first) = (site.get("/live").await, String::new(), None);
+    while shown.matches("Updated ").count() < 2 {
+        shown += &String::from_utf8_lossy(&events.chunk().await.unwrap().unwrap());
+        first = first.or_else(|| shown.contains("Updated ").then(Instant::now));
+    }
+    assert!(first.unwrap().elapsed() < HANG * 8);
 }

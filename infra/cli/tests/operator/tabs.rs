@@ -166,3 +166,14 @@ async fn a_search_without_an_id_finds_no_message_that_lacks_an_entity() {
         site.read_until(&format!("/trace?event={search}"), "Nothing was found").await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_result_links_its_story_and_is_green_only_if_all_was_done() {
+    let (_aws, site) = shop(&["e-1"]).await;
+    // A discard does not need the status.
+    let form = site.select("/quarantine", &["api#e-1"]).await + "&verb=discard&find=&replacement=&status=&response=";
+    for (headline, tone) in [("1 of 1", "banner good"), ("0 of 1", "banner warning")] {
+        let (_, answer) = site.post("/selection", &form, &site.origin).await;
+        assert!([headline, tone, "trace?event=api%23e-1"].iter().all(|text| answer.contains(text)), "{answer}");
+    }
+}

@@ -35,6 +35,11 @@ pub(crate) fn save(aws: &Aws, cases: &[Case]) -> Result<String, Failure> {
     list.finish()
 }
 
+/// Returns the ids of the first messages of a list.
+pub(crate) fn first_ids(list: &str, limit: usize) -> Vec<String> {
+    saved_list::read_list(list).into_iter().flatten().map_while(Result::ok).take(limit).map(|case| case.id).collect()
+}
+
 /// Refuses to discard a list with several reasons, in which garbage is mixed with what customers wait for.
 pub(crate) fn check_one_reason(list: &str) -> Result<(), Failure> {
     let mut reasons = BTreeSet::new();

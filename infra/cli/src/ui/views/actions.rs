@@ -15,7 +15,7 @@ use crate::ui::request::{Picked, PickedVerb, Resolution};
 use crate::wording::{CAN_BE_OVERTAKEN, REFUSED_FINAL_DISCARD, call_of, count, printable};
 
 /// The script replaces this in a question with what the person has selected.
-const SELECTED: &str = "{selected}";
+pub(super) const SELECTED: &str = "{selected}";
 /// Messages that a question names. The script has the same limit.
 const MAX_NAMED: usize = 3;
 const SELECTED_CALLS: &str = "the latest call of each selected message";
@@ -27,9 +27,8 @@ const BOTH_DISCARDS: &str = "Only a final discard stops later copies. \
 pub(super) struct Standing {
     /// Binds each button to the message as the page shows it.
     pub(super) fingerprint: u64,
-    pub(super) needs_resolution: bool,
-    /// The start of its call, if it has one that could be read.
-    pub(super) call_started_at: Option<i64>,
+    /// The start of its call, if only the provider knows the outcome.
+    pub(super) open_call: Option<i64>,
     pub(super) is_fifo: bool,
 }
 
@@ -45,15 +44,14 @@ pub(super) fn of_message(
     event: &str,
     consumer: &str,
     scope: &Options,
-    Standing { fingerprint, needs_resolution, call_started_at, is_fifo }: Standing,
+    Standing { fingerprint, open_call, is_fifo }: Standing,
     allow_writes: bool,
 ) -> Markup {
     if !allow_writes {
         return read_only();
     }
-    let call = call_started_at.map_or_else(|| "the call".to_owned(), call_of);
     html! {
-        @if needs_resolution {
+        @if let Some(call) = open_call.map(call_of) {
             form.fields method="post" action="resolve" autocomplete="off" {
                 input type="hidden" name="event" value=(event);
                 input type="hidden" name="consumer" value=(consumer);
@@ -67,7 +65,7 @@ pub(super) fn of_message(
             input type="hidden" name="target" value=(event);
             input type="hidden" name="consumer" value=(consumer);
             input type="hidden" name="shown" value=(fingerprint);
-            @if !needs_resolution {
+            @if open_call.is_none() {
                 button.primary name="verb" value="redrive" data-confirm=[is_fifo.then(|| redrive_question("the message", true))] { "Redrive" }
             }
             (discard("Discard", "the message"))
@@ -104,15 +102,16 @@ pub(super) fn of_selection(list: &str, scope: &Options, has_fifo: bool) -> Marku
                 button type="button" popovertarget="edit" { "Edit…" }
                 button type="button" popovertarget="resolve" { "Resolve…" }
                 (discard("Discard selected", SELECTED))
-                button.danger name="verb" value="final_discard" { "Final discard of selected…" }
+                button.danger name="verb" value="final_discard" formnovalidate { "Final discard of selected…" }
             }
             (before_discard(Suggest::SaveBody.of(list, scope)))
             div #edit .card popover {
                 h3 { "Replace text in the selected bodies" }
                 label { "Find" input name="find"; }
                 label { "Replace with" input name="replacement"; }
-                button.primary name="verb" value="edit" { "Replace" }
+                button.primary name="verb" value="edit" formnovalidate { "Replace" }
             }
+            // Only these buttons need the status, so all others have `formnovalidate`.
             div #resolve .card popover {
                 h3 { "What does the provider say about the selected calls?" }
                 (response())
@@ -131,7 +130,7 @@ fn before_discard(save_body: Command) -> Markup {
 }
 
 fn redrive(label: &str, messages: &str, has_fifo: bool) -> Markup {
-    html! { button.primary name="verb" value="redrive" data-confirm=(redrive_question(messages, has_fifo)) { (label) } }
+    html! { button.primary name="verb" value="redrive" formnovalidate data-confirm=(redrive_question(messages, has_fifo)) { (label) } }
 }
 
 fn redrive_question(messages: &str, has_fifo: bool) -> String {
@@ -195,7 +194,7 @@ fn discard(label: &str, messages: &str) -> Markup {
         "Remove {messages} for ever, with all unfinished events? {ONLY_COPY} First save the output of the command \
          \"oncebox quarantine show\" on this page. {LATER_COPY} {NO_HANDLER_RUNS}"
     );
-    html! { button.danger name="verb" value="discard" data-confirm=(question) { (label) } }
+    html! { button.danger name="verb" value="discard" formnovalidate data-confirm=(question) { (label) } }
 }
 
 fn response() -> Markup {
@@ -225,8 +224,8 @@ pub(crate) fn final_question(plan: &Plan, list: &str, scope: &Options) -> Markup
     banner(Tone::Warning, "Confirm the final discard", details)
 }
 
-pub(crate) fn nothing_to_discard(plan: &Plan) -> Markup {
-    html! { (done(&plan.done)) @if plan.done.selected > 1 { (refused(plan)) } }
+pub(crate) fn nothing_to_discard(plan: &Plan, events: &[String]) -> Markup {
+    html! { (done(&plan.done, events)) @if plan.done.selected > 1 { (refused(plan)) } }
 }
 
 fn refused(plan: &Plan) -> Markup {
@@ -246,17 +245,27 @@ fn warnings(label: &str, warnings: &Warnings) -> Markup {
     }
 }
 
-pub(crate) fn done(done: &Done) -> Markup {
+/// Shows the result of a repair. `events` are those of its first messages.
+pub(crate) fn done(done: &Done, events: &[String]) -> Markup {
     let details = html! {
         @for (error, messages) in &done.failed { p { "failed: " (count(*messages, "message")) ": " (printable(error)) } }
         (warnings("Warning for ", &done.warnings))
         @for remark in done.remarks() { p { (printable(&remark)) } }
+        @for event in events { p { "See the story of " (trace_link(event)) } }
         p { a href="quarantine" { "Back to the quarantine" } }
     };
-    banner(if done.needs_attention() { Tone::Bad } else { Tone::Good }, &done.headline(), details)
+    let tone = if done.needs_attention() {
+        Tone::Bad
+    } else if done.done < done.selected {
+        Tone::Warning
+    } else {
+        Tone::Good
+    };
+    banner(tone, &done.headline(), details)
 }
 
 pub(crate) fn switched(switched: &Switched) -> Markup {
     let details = html! { p { (switched.consequence()) } p { a href="./" { "Back to the overview" } } };
-    banner(Tone::Good, if switched.is_enabled { "Resumed" } else { "Paused" }, details)
+    let verb = if switched.is_enabled { "Resumed" } else { "Paused" };
+    banner(Tone::Good, &format!("{verb} {}", switched.consumer), details)
 }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
 
 use maud::{Markup, html};
-use oncebox::quarantine::Reason;
 
 use super::actions::Standing;
 use super::parts::{timestamp, trace_link};
@@ -13,19 +12,19 @@ use crate::commands::quarantine::show::{Detail, Details};
 use crate::shell::Options;
 use crate::wording::{count, printable, stored_error};
 
-pub(crate) fn page(details: &Details, call_started_at: Option<i64>, scope: &Options, allow_writes: bool) -> Markup {
-    let standing = |message: &Detail| Standing {
+/// `open_calls` has the start of each message's call, if only the provider knows the outcome.
+pub(crate) fn page(details: &Details, open_calls: &[Option<i64>], scope: &Options, allow_writes: bool) -> Markup {
+    let standing = |message: &Detail, open_call| Standing {
         fingerprint: message.fingerprint,
-        needs_resolution: message.reason == Reason::Unknown.as_str(),
-        call_started_at,
+        open_call,
         is_fifo: message.is_fifo,
     };
     html! {
-        @for message in &details.messages {
+        @for (message, open_call) in details.messages.iter().zip(open_calls) {
             section.card {
                 header { h2 { "In the quarantine of " (printable(&message.consumer)) } (quarantine::reason(&message.reason)) }
                 p.cause { (printable(&stored_error(&message.detail))) }
-                (actions::of_message(&message.id, &message.consumer, scope, standing(message), allow_writes))
+                (actions::of_message(&message.id, &message.consumer, scope, standing(message, *open_call), allow_writes))
             }
             div.halves {
                 section.card { h2 { "Facts" } (facts(message)) }

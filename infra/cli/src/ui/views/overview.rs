@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use maud::{Markup, html};
 
+use super::actions::SELECTED;
 use super::map::{self, Snapshot};
 use super::parts::{self, Tone, badge, banner, encoded, next_steps};
 use super::plots;
@@ -25,7 +26,7 @@ pub(crate) fn page(system: Option<&System>) -> Markup {
             form.card.fields method="post" action="switch" {
                 div.grow { h2 { "Deliveries" } p.muted { "While a consumer is paused, its messages wait in its queue." } }
                 label { "Consumer" select name="consumer" { @for one in system.consumers() { option { (system.unique_name(one)) } } } }
-                button name="enable" value="false" data-confirm="Stop delivering messages to this consumer?" { "Pause" }
+                button name="enable" value="false" data-confirm={ "Stop delivering messages to " (SELECTED) "?" } { "Pause" }
                 button name="enable" value="true" { "Resume" }
             }
         }

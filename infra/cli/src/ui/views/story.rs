@@ -141,10 +141,5 @@ impl Axis {
 }
 
 fn standing(step: &Step) -> Option<Standing> {
-    Some(Standing {
-        fingerprint: step.fingerprint?,
-        needs_resolution: step.open_call.is_some(),
-        call_started_at: step.open_call,
-        is_fifo: step.is_fifo,
-    })
+    Some(Standing { fingerprint: step.fingerprint?, open_call: step.open_call, is_fifo: step.is_fifo })
 }
