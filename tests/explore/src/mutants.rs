@@ -24,8 +24,10 @@ pub enum Mutant {
     RestoresInbox,
     /// A run deletes and fires a timer without the condition on its event id.
     FiresWithoutCondition,
-    /// A write has no guard for what its handler has read.
+    /// A commit has neither guards nor checks for what its handler has read.
     NoGuards,
+    /// A read that no commit can check stops nothing.
+    NoStops,
     /// A final discard writes no inbox row.
     FinalDiscardWithoutRow,
     /// A final discard reads the inbox, and then writes its row without a condition.
@@ -68,6 +70,7 @@ impl Mutant {
             | Self::TrustsRaisedWindow
             | Self::FiresWithoutCondition
             | Self::NoGuards
+            | Self::NoStops
             | Self::FinalDiscardWithoutCondition
             | Self::FinalDiscardIgnoresCall
             | Self::FinalDiscardRemovesFirst

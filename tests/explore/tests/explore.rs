@@ -82,7 +82,42 @@ fn a_filter_without_a_guard_is_found() {
 
 #[test]
 fn a_read_without_its_check_is_found() {
-    assert_found(Mutant::NoGuards, 2, "of a checked table", Breach::NotSerial, &[Cause::Overlap]);
+    assert_found(Mutant::NoGuards, 2, "read other items", Breach::NotSerial, &[Cause::Overlap]);
+    assert_found(
+        Mutant::NoGuards,
+        2,
+        "e1 and of e2, checked, read with another Reads",
+        Breach::NotSerial,
+        &[Cause::Overlap],
+    );
+}
+
+#[test]
+fn a_list_without_the_check_of_its_parent_is_found() {
+    assert_found(
+        Mutant::NoGuards,
+        2,
+        "e1 and of e2, checked, list with guarded_by",
+        Breach::NotSerial,
+        &[Cause::Overlap],
+    );
+}
+
+#[test]
+fn a_commit_without_its_stop_is_found() {
+    assert_found(
+        Mutant::NoStops,
+        2,
+        "e1 and of e2, checked, list without guarded_by",
+        Breach::NotSerial,
+        &[Cause::Overlap],
+    );
+}
+
+#[test]
+fn a_put_that_erases_a_new_attribute_is_found() {
+    let only = "e1 and of e2, checked, read and put, beside a new attribute";
+    assert_found(Mutant::NoGuards, 2, only, Breach::NotSerial, &[Cause::Overlap]);
 }
 
 #[test]

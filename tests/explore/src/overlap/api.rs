@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::code::{Answer, CART, Cart};
 use crate::message::EVENTS;
-use crate::world::{EFFECTS, INBOX};
+use crate::world::INBOX;
 
 const NAME: &str = "cart-api";
 
@@ -38,11 +38,12 @@ impl Api {
         self,
         process: usize,
         events: &[usize],
+        own_reads: Option<Reads>,
+        carts: Table,
         database: Database,
-        has_guards: bool,
     ) -> Vec<Answer> {
         let api = if self == Self::EndsOffer && process != 1 { Self::Puts } else { self };
-        let invoke = api.start(database, has_guards).await;
+        let invoke = api.start(own_reads, carts, database).await;
         let mut answers = Vec::new();
         for &event in events {
             let request = HttpRequest::post("/lines", EVENTS[event]).key(EVENTS[event]);
@@ -55,34 +56,37 @@ impl Api {
         answers
     }
 
-    async fn start(self, database: Database, has_guards: bool) -> Invoke {
+    async fn start(self, own_reads: Option<Reads>, carts: Table, database: Database) -> Invoke {
         let settings = Reader::new(|name| match name {
             "INBOX_TABLE" => Some(INBOX.to_owned()),
             "OUTBOX_TABLE" => Some("outbox".to_owned()),
             "ROUTES" => Some(r#"{"*": ["arn:aws:sns:eu-central-1:000000000000:events"]}"#.to_owned()),
             _ => None,
         });
-        // Only the `Reads` of a run remembers what it returns.
-        let own_reads = (!has_guards).then(|| Reads::new(database.clone()));
         let parts = EnvParts::new(settings, database, aws_config(ScriptedTransport::default()));
-        let route = move |commit, Json(line)| self.route(commit, own_reads, line);
+        let route = move |commit, Json(line)| self.route(commit, own_reads, carts, line);
         let wired = parts.wire(|env| env.router(NAME, axum::Router::new().route("/lines", post(route)))).await;
         let Wired::Producer(invoke) = wired.unwrap() else { unreachable!("an API is a producer") };
         invoke
     }
 
-    async fn route(self, commit: Commit, own_reads: Option<Reads>, line: String) -> axum::response::Response {
+    async fn route(
+        self,
+        commit: Commit,
+        own_reads: Option<Reads>,
+        carts: Table,
+        line: String,
+    ) -> axum::response::Response {
         let add = async |reads: Reads| {
-            let (transaction, lines) = self.add(own_reads.unwrap_or(reads), line).await?;
+            let (transaction, lines) = self.add(own_reads.unwrap_or(reads), &carts, line).await?;
             Ok((transaction, Json(lines)))
         };
         commit.run(add).await
     }
 
     /// Returns the write, and the lines that the cart then has.
-    async fn add(self, reads: Reads, line: String) -> Result<(Transaction, String), ApiError> {
-        let carts = Table::new(EFFECTS, ["id"]);
-        let mut cart = reads.get_item(&carts, CART).await?.unwrap_or_else(|| Cart::new(CART, 0));
+    async fn add(self, reads: Reads, carts: &Table, line: String) -> Result<(Transaction, String), ApiError> {
+        let mut cart = reads.get_item(carts, CART).await?.unwrap_or_else(|| Cart::new(CART, 0));
         if self == Self::EndsOffer {
             return Err(ApiError::response((StatusCode::GONE, ENDED)));
         }

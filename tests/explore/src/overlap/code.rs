@@ -7,11 +7,12 @@ use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::dynamodb::{Database, Table};
 use oncebox::effect::{Effects, Reads};
 use oncebox::event::Message;
+use oncebox::operations::MistakeLog;
 use oncebox::time::Deadline;
 use oncebox_testing::{MemoryStore, SqsBatch};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::api::Api;
 use crate::code::CONSUMER;
@@ -21,6 +22,8 @@ use crate::search::Bounds;
 use crate::world::{EFFECTS, INBOX, QUARANTINE};
 
 pub(super) const CART: &str = "cart";
+/// The table that has a row for each event in the cart.
+const ROWS: &str = "rows";
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a slow handler waits. It is back before the next request of the history.
 const SLOW: Duration = Duration::from_millis(30);
@@ -30,7 +33,8 @@ pub(crate) struct Scenario {
     /// The events of each delivery.
     pub(super) batches: [&'static [usize]; 2],
     handler: Handler,
-    has_guards: bool,
+    is_checked: bool,
+    mutant: Option<Mutant>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -41,6 +45,14 @@ enum Handler {
     Add,
     /// Does the same, but takes that count from a second read, which passes `Reads`.
     AddWithOtherSource,
+    /// Does what `Add` does, but reads only with another `Reads`.
+    AddWithOtherReads,
+    /// Does what `Add` does, but counts a list, to which it adds a row. The cart is the parent.
+    AddRow,
+    /// Does the same. But until the last delivery, the first event lists without `guarded_by`.
+    AddRowByMistake,
+    /// Does what `Put` does. The second event only sets an attribute that the struct lacks.
+    PutBesideMark { is_folding: bool },
     /// Does what `Add` does, and waits after its read. The second event only adds, so it goes first after a false guard.
     SlowAdd,
     /// Reads the cart of a folding table as a map, and puts it with a new attribute that has the name of its event.
@@ -49,7 +61,7 @@ enum Handler {
     ReadTwice,
     /// Does what `Add` does if the count is 0, which only the filter of a list sees.
     AddIfListed,
-    /// Reads the items of the other events from a checked table, and gives its own a higher count than all of them.
+    /// Reads the items of the other events, and gives its own a higher count than all of them.
     Outbid,
     /// Gets each event as a request, and does what `Put` does.
     Api(Api),
@@ -72,7 +84,6 @@ pub(super) struct Cart {
 
 impl Scenario {
     pub(crate) fn all(mutant: Option<Mutant>) -> Vec<Self> {
-        let has_guards = mutant != Some(Mutant::NoGuards);
         let handlers = [
             Handler::Put { is_folding: false },
             Handler::Put { is_folding: true },
@@ -83,16 +94,23 @@ impl Scenario {
         // One event each, two that can fold, and a copy of the first of these two.
         let batches: [[&[usize]; 2]; 3] = [[&[0], &[1]], [&[0, 1], &[2]], [&[0, 1], &[0]]];
         let deliveries = batches.into_iter().flat_map(|batches| handlers.map(|handler| (batches, handler)));
-        // No guard covers a new attribute, so the other process has only a copy.
-        let deliveries = deliveries.chain([([&[0, 1][..], &[0]], Handler::Mark)]);
         let deliveries = deliveries.chain([([&[0][..], &[1, 2]], Handler::ReadTwice)]);
-        let deliveries = deliveries.chain([([&[0, 1][..], &[2]], Handler::AddIfListed)]);
-        let deliveries = deliveries.chain(batches.map(|batches| (batches, Handler::Outbid)));
+        let beside_mark = [false, true].map(|is_folding| Handler::PutBesideMark { is_folding });
+        let deliveries =
+            deliveries.chain(batches[..2].iter().flat_map(|batches| beside_mark.map(|handler| (*batches, handler))));
         // Two keys, two copies of one request, and a copy that can come after a later request.
         let requests: [[&[usize]; 2]; 3] = [[&[0], &[1]], [&[0], &[0]], [&[0, 1], &[0]]];
         let requests = requests.into_iter().flat_map(|batches| Api::ALL.map(|api| (batches, Handler::Api(api))));
         let requests = requests.chain([([&[0][..], &[0]], Handler::Api(Api::EndsOffer))]);
-        deliveries.chain(requests).map(|(batches, handler)| Self { batches, handler, has_guards }).collect()
+        let either = Vec::from_iter(deliveries.chain(requests));
+
+        // No guard covers a new attribute, so the other process has only a copy.
+        let unchecked = [([&[0, 1][..], &[0]], Handler::Mark), ([&[0, 1], &[2]], Handler::AddIfListed)];
+        let checked = [Handler::Outbid, Handler::AddWithOtherReads, Handler::AddRow, Handler::AddRowByMistake];
+        let checked = batches.into_iter().flat_map(|batches| checked.map(|handler| (batches, handler)));
+        let scenario = |is_checked| move |(batches, handler)| Self { batches, handler, is_checked, mutant };
+        let unchecked = either.iter().copied().chain(unchecked).map(scenario(false));
+        unchecked.chain(either.iter().copied().chain(checked).map(scenario(true))).collect()
     }
 
     /// Returns how many interruptions and faults a history can have. An interruption counts as two steps.
@@ -107,8 +125,11 @@ impl Scenario {
 
     /// Creates the tables. A cart that is missing would be guarded as a whole, so some handlers begin with one.
     pub(super) fn store(self) -> MemoryStore {
-        let store = MemoryStore::new().table(EFFECTS, ["id"]);
-        if matches!(self.handler, Handler::Mark | Handler::ReadTwice | Handler::AddIfListed) {
+        let store = MemoryStore::new().table(EFFECTS, ["id"]).table(ROWS, ["id", "event"]);
+        if matches!(
+            self.handler,
+            Handler::Mark | Handler::PutBesideMark { .. } | Handler::ReadTwice | Handler::AddIfListed
+        ) {
             store.put_value(EFFECTS, Cart::new(CART, 0));
         }
         store
@@ -117,17 +138,41 @@ impl Scenario {
     /// Returns whether the cart has the attribute of each of these events, if the handler adds one.
     pub(super) fn has_marks(self, store: &MemoryStore, events: &[usize]) -> bool {
         let is_marked = |event: &usize| store.item(EFFECTS, [CART]).unwrap().contains_key(EVENTS[*event]);
-        !matches!(self.handler, Handler::Mark) || events.iter().all(is_marked)
+        match self.handler {
+            Handler::Mark => events.iter().all(is_marked),
+            Handler::PutBesideMark { .. } => is_marked(&1),
+            _ => true,
+        }
     }
 
     /// Gives events to a new process. The processes 0 and 1 overlap, and a later one gets all events again.
     pub(super) async fn start(self, process: usize, events: Vec<usize>, database: Database) -> Vec<Answer> {
+        let log = MistakeLog::new();
+        log.allow(match (self.mutant, self.handler) {
+            (Some(Mutant::NoGuards), _) => "unguarded-put",
+            (Some(Mutant::NoStops), _) => "unchecked-read",
+            (_, Handler::Mark) => "unguarded-new-attribute",
+            _ => "",
+        });
+        let database = database.with_mistake_log(&log);
         if let Handler::Api(api) = self.handler {
-            return api.request(process, &events, database, self.has_guards).await;
+            return api
+                .request(process, &events, self.own_reads(&database), self.table(EFFECTS, ["id"]), database)
+                .await;
         }
         let receives = if process < self.batches.len() { 1 } else { 2 };
         let acknowledged = self.deliver(&events, receives, database).await;
         acknowledged.into_iter().map(|event| Answer { event, response: None }).collect()
+    }
+
+    /// Returns the `Reads` that replaces that of each run in the mutant. It remembers nothing of an unchecked table.
+    fn own_reads(self, database: &Database) -> Option<Reads> {
+        (self.mutant == Some(Mutant::NoGuards)).then(|| Reads::new(database.clone()))
+    }
+
+    fn table<const N: usize>(self, name: &str, keys: [&str; N]) -> Table {
+        let table = Table::new(name, keys);
+        if self.is_checked && self.mutant != Some(Mutant::NoGuards) { table } else { table.unchecked() }
     }
 
     /// Delivers a batch, and returns the events that the consumer acknowledges.
@@ -137,8 +182,7 @@ impl Scenario {
             batch.receive_count(receives).sent_at(database.now())
         };
         let (batch, events) = (events.iter().fold(SqsBatch::standard(CONSUMER), add).to_json(), events.to_vec());
-        // Only the `Reads` of a run remembers what it returns.
-        let own_reads = (!self.has_guards).then(|| Reads::new(database.clone()));
+        let own_reads = self.own_reads(&database);
         let other = Reads::new(database.clone());
         let handle = move |event: Message<Value>, reads: Reads| {
             self.handle(event, own_reads.clone().unwrap_or(reads), other.clone())
@@ -152,15 +196,25 @@ impl Scenario {
     }
 
     async fn handle(self, event: Message<Value>, reads: Reads, other: Reads) -> Result<Effects, HandlerError> {
-        let carts = Table::new(EFFECTS, ["id"]);
-        let carts = if matches!(self.handler, Handler::Put { is_folding: true }) { carts.folding() } else { carts };
+        let carts = self.table(EFFECTS, ["id"]);
+        let carts = if matches!(
+            self.handler,
+            Handler::Put { is_folding: true } | Handler::PutBesideMark { is_folding: true }
+        ) {
+            carts.folding()
+        } else {
+            carts
+        };
         let read = async |reads: &Reads| {
             Ok::<_, HandlerError>(reads.get_item(&carts, CART).await?.unwrap_or_else(|| Cart::new(CART, 0)))
         };
         let add = || Effects::new().apply(carts.item(CART).add("count", 1));
         let add_and_note = |cart: Cart| add().apply(carts.put(Cart::new(event.id(), cart.count)));
         Ok(match self.handler {
-            Handler::Put { .. } | Handler::Api(_) => {
+            Handler::PutBesideMark { .. } if event.id() == EVENTS[1] => {
+                Effects::new().apply(carts.item(CART).set(event.id(), true))
+            }
+            Handler::Put { .. } | Handler::PutBesideMark { .. } | Handler::Api(_) => {
                 let mut cart = read(&reads).await?;
                 cart.lines.push(event.id().to_owned());
                 Effects::new().apply(carts.put(&cart))
@@ -169,6 +223,17 @@ impl Scenario {
             Handler::AddWithOtherSource => {
                 read(&reads).await?;
                 add_and_note(read(&other).await?)
+            }
+            Handler::AddWithOtherReads => add_and_note(read(&other).await?),
+            Handler::AddRow | Handler::AddRowByMistake => {
+                let plain = self.table(ROWS, ["id", "event"]);
+                let rows = plain.guarded_by(&carts, "count");
+                let is_mistaken = matches!(self.handler, Handler::AddRowByMistake)
+                    && event.id() == EVENTS[0]
+                    && event.receive_count() == 1;
+                let listed: Vec<IgnoredAny> = reads.all(if is_mistaken { &plain } else { &rows }.list(CART)).await?;
+                add_and_note(Cart::new(CART, listed.len()))
+                    .apply(rows.insert(json!({ "id": CART, "event": event.id() })))
             }
             Handler::SlowAdd if event.id() == EVENTS[1] => {
                 tokio::time::sleep(SLOW).await;
@@ -194,7 +259,7 @@ impl Scenario {
             Handler::Outbid => {
                 let mut highest = 0;
                 for other in EVENTS.iter().filter(|other| **other != event.id()) {
-                    let bid: Option<Cart> = reads.get_item(&carts.clone().checked(), other).await?;
+                    let bid: Option<Cart> = reads.get_item(&carts, other).await?;
                     highest = highest.max(bid.map_or(0, |bid| bid.count));
                 }
                 Effects::new().apply(carts.put(Cart::new(event.id(), highest + 1)))
@@ -211,10 +276,19 @@ impl Scenario {
     pub(super) fn one_at_a_time(self, events: &[usize]) -> Vec<Cart> {
         let names = events.iter().map(|event| EVENTS[*event]);
         let mut items = match self.handler {
-            Handler::Put { .. } | Handler::Api(_) => {
-                vec![Cart { lines: names.map(str::to_owned).collect(), ..Cart::new(CART, 0) }]
+            Handler::Put { .. } | Handler::PutBesideMark { .. } | Handler::Api(_) => {
+                let only_marks = |id: &str| matches!(self.handler, Handler::PutBesideMark { .. }) && id == EVENTS[1];
+                vec![Cart {
+                    lines: names.filter(|id| !only_marks(id)).map(str::to_owned).collect(),
+                    ..Cart::new(CART, 0)
+                }]
             }
-            Handler::Add | Handler::AddWithOtherSource | Handler::SlowAdd => {
+            Handler::Add
+            | Handler::AddWithOtherSource
+            | Handler::AddWithOtherReads
+            | Handler::AddRow
+            | Handler::AddRowByMistake
+            | Handler::SlowAdd => {
                 let only_adds = |id: &str| matches!(self.handler, Handler::SlowAdd) && id == EVENTS[1];
                 let counts = names.chain([CART]).zip(0..).filter(|(id, _)| !only_adds(id));
                 counts.map(|(id, count)| Cart::new(id, count)).collect()
@@ -246,18 +320,26 @@ impl Display for Scenario {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let [first, second] =
             self.batches.map(|batch| Vec::from_iter(batch.iter().map(|event| EVENTS[*event])).join(" and "));
+        let tables = if self.is_checked { "checked" } else { "unchecked" };
         let handler = match self.handler {
             Handler::Put { is_folding: false } => "read and put",
             Handler::Put { is_folding: true } => "read and put in a folding table",
             Handler::Add => "read and add",
             Handler::AddWithOtherSource => "read, read without Reads, and add",
+            Handler::AddWithOtherReads => "read with another Reads, and add",
+            Handler::AddRow => "list with guarded_by, and add a row",
+            Handler::AddRowByMistake => "list without guarded_by until a deployment, and add a row",
+            Handler::PutBesideMark { is_folding: false } => "read and put, beside a new attribute",
+            Handler::PutBesideMark { is_folding: true } => "read and put in a folding table, beside a new attribute",
             Handler::SlowAdd => "read, wait and add, beside an addition",
             Handler::Mark => "read a map and put a new attribute",
             Handler::ReadTwice => "read twice, beside a value that returns",
             Handler::AddIfListed => "list with a filter, and add",
-            Handler::Outbid => "read other items of a checked table, and put",
-            Handler::Api(api) => return write!(f, "overlapping requests for {first} and for {second}, {api}"),
+            Handler::Outbid => "read other items, and put",
+            Handler::Api(api) => {
+                return write!(f, "overlapping requests for {first} and for {second}, {tables}, {api}");
+            }
         };
-        write!(f, "overlapping deliveries of {first} and of {second}, {handler}")
+        write!(f, "overlapping deliveries of {first} and of {second}, {tables}, {handler}")
     }
 }
