@@ -102,6 +102,7 @@ pub(crate) fn consumer(
         .inbox("inbox")
         .queue(Arc::new(delays.clone()))
         .concurrency(scenario.concurrency)
+        .acknowledge_unhandled()
         .on_unhandled(|_| None)
         .on(perform)
         .on(moved)

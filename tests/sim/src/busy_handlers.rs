@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::events::{BalanceMoved, OrderBilled, OrderInvoiced};
 
-/// How a handler changes the number `n` of its account.
+/// How a handler changes the number `n` of its account. Its reads are `unchecked`, unless it says otherwise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Writes {
     /// Adds 1 with a typed write.
@@ -113,7 +113,7 @@ fn articles_of(order: &str, articles: u64) -> Vec<String> {
 }
 
 pub(crate) async fn write(writes: Writes, event: Message<BalanceMoved>, reads: Reads) -> Result<Effects, HandlerError> {
-    let (accounts, fact) = (Table::new("effects", ["id"]), &event.0);
+    let (accounts, fact) = (Table::new("effects", ["id"]).unchecked(), &event.0);
     let account = accounts.item(&fact.account);
     let read =
         async || Ok::<_, HandlerError>(reads.get_item::<Account>(&accounts, &fact.account).await?.map(|found| found.n));
@@ -170,7 +170,7 @@ pub(crate) async fn write(writes: Writes, event: Message<BalanceMoved>, reads: R
             Effects::new().write_or(debit, OnConditionFailed::Stale).update(credit)
         }
         Writes::OnlyRead { is_checked } => {
-            let shared = if is_checked { accounts.clone().checked() } else { accounts.clone() };
+            let shared = if is_checked { accounts.checked() } else { accounts.clone() };
             let n = reads.get_item::<Account>(&shared, &fact.account).await?.map_or(0, |account| account.n);
             Effects::new().apply(accounts.insert(WholeAccount { id: fact.name.clone(), ..whole(n) }))
         }

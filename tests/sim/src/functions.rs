@@ -11,7 +11,7 @@ use oncebox::consumer::Consumer;
 use oncebox::dynamodb::Database;
 use oncebox::effect::Reads;
 use oncebox::http::Provider;
-use oncebox::operations::{Quarantine, Replay, Selection};
+use oncebox::operations::{MistakeLog, Quarantine, Replay, Selection};
 use oncebox::outbox::{Destination, Outbox, Routes};
 use oncebox::relay::{Relay, Sweeper};
 use oncebox::time::{Clock, Deadline};
@@ -152,9 +152,16 @@ pub(crate) fn with_shared_ids(world: &Arc<World>) -> Database {
     Database::new(world.tables.clone()).with_time(clock, world.ids.clone())
 }
 
-/// Starts a process of the API that places orders.
+/// Starts a process of the API that places orders. Some have two moves for the FIFO topic, as writers of version 0.1 can, so that
+/// the relay must sort them.
 pub(crate) fn outbox(world: &Arc<World>) -> Outbox {
-    new_outbox(world, database(world)).inbox("inbox")
+    new_outbox(world, allowing("events-can-swap", database(world))).inbox("inbox")
+}
+
+fn allowing(mistake: &str, database: Database) -> Database {
+    let log = MistakeLog::new();
+    log.allow(mistake);
+    database.with_mistake_log(&log)
 }
 
 /// In every second run, producers publish their events themselves. That would repair a naive relay.
@@ -216,9 +223,9 @@ fn consumer(world: &Arc<World>, database: &Database, app: App) -> Consumer<App> 
         },
     };
     match world.mutant {
-        Some(Mutant::IdsOnlyInItem) => builder.retry_unhandled().remember_in_items_only(),
-        Some(Mutant::AcknowledgeUnhandled) => builder,
-        _ => builder.retry_unhandled(),
+        Some(Mutant::IdsOnlyInItem) => builder.remember_in_items_only(),
+        Some(Mutant::AcknowledgeUnhandled) => builder.acknowledge_unhandled(),
+        _ => builder,
     }
     .build()
     .unwrap()
@@ -266,9 +273,7 @@ impl ConsumerProcess {
         }
         let mut database = database(world);
         if world.plan.writes == Some(busy_handlers::Writes::BesideSlowReader) {
-            let log = oncebox::operations::MistakeLog::new();
-            log.allow("guard-keeps-failing");
-            database = database.with_mistake_log(&log);
+            database = allowing("guard-keeps-failing", database);
         }
         let killed = Arc::new(Notify::new());
         let version = world.version();

@@ -7,7 +7,7 @@
 //! | `SEEDS` | runs this many seeds from `SEED` or from 1, however long that takes |
 //! | `CALM=1` | single calls fail, but no service is down |
 //! | `MUTANT` | replaces a part of oncebox by a naive design, and stops when it is caught; `list` lists the names |
-//! | `SERIAL=1` | runs only the oracle, which otherwise gets every seed too. It draws four cases for each. `SERIAL=conditions` keeps only the one whose handlers have conditions, and `SERIAL=checked` the one with checked tables |
+//! | `SERIAL=1` | runs only the oracle, which otherwise gets every seed too. It draws five cases for each. `SERIAL=conditions` keeps only the one whose handlers have conditions, and `SERIAL=checked` the two that read in every way with the default settings |
 //! | `LOAD=1` | simulates failures under load, and writes the table in `docs/appendix/test-methods.md` |
 //! | `OUTAGES=1` | simulates long outages, and writes their tables in `docs/reliability.md` and `docs/appendix/test-methods.md`; `providers` runs only those of providers, and a key of their table prints that row |
 
@@ -30,8 +30,16 @@ const MUTANT_SEEDS: u64 = 100;
 /// Failing seeds that are printed.
 const MAX_PRINTED: usize = 10;
 /// The mutants of the oracle.
-const NO_GUARDS: &str = "no-guards";
-const NO_CHECKS: &str = "no-checks";
+const ORACLE_MUTANTS: [(&str, Cases); 5] = [
+    ("no-guards", |seed| vec![Case::draw(seed).without_guards()]),
+    ("no-checks", |seed| vec![Case::draw_checked(seed).without_checks()]),
+    ("no-parent-checks", |seed| vec![Case::draw_checked(seed).without_parent_checks()]),
+    ("no-stops", |seed| vec![Case::draw_mistakes(seed).without_stops()]),
+    ("whole-puts", |seed| vec![Case::draw_checked(seed).with_whole_puts()]),
+];
+
+/// Draws the oracle's cases of a seed.
+type Cases = fn(u64) -> Vec<Case>;
 
 /// Which seeds to run, and how.
 struct Task {
@@ -42,8 +50,7 @@ struct Task {
     mutant: Option<Mutant>,
     is_only_oracle: bool,
     is_oracle_mutant: bool,
-    /// Draws the oracle's cases of a seed.
-    cases: fn(u64) -> Vec<Case>,
+    cases: Cases,
 }
 
 /// The sum of all runs.
@@ -68,9 +75,11 @@ fn main() -> ExitCode {
     }
     let name = setting::<String>("MUTANT");
     let mutant = name.as_deref().and_then(Mutant::parse);
-    let is_oracle_mutant = matches!(name.as_deref(), Some(NO_GUARDS | NO_CHECKS));
+    let oracle_mutant = ORACLE_MUTANTS.into_iter().find(|(known, _)| name.as_deref() == Some(known));
+    let is_oracle_mutant = oracle_mutant.is_some();
     if name.is_some() && mutant.is_none() && !is_oracle_mutant {
-        println!("MUTANT is one of {}, {NO_GUARDS}, {NO_CHECKS}", Mutant::ALL.map(Mutant::name).join(", "));
+        let names = [&Mutant::ALL.map(Mutant::name)[..], &ORACLE_MUTANTS.map(|(name, _)| name)].concat();
+        println!("MUTANT is one of {}", names.join(", "));
         return ExitCode::from(u8::from(name.as_deref() != Some("list")));
     }
     let (seed, seeds, serial) = (setting("SEED"), setting("SEEDS"), setting::<String>("SERIAL"));
@@ -87,13 +96,12 @@ fn main() -> ExitCode {
         mutant,
         is_only_oracle: is_oracle_mutant || serial.is_some(),
         is_oracle_mutant,
-        cases: match (name.as_deref(), serial.as_deref()) {
-            (Some(NO_GUARDS), _) => |seed| vec![Case::draw(seed).without_guards()],
-            (Some(NO_CHECKS), _) => |seed| vec![Case::draw_checked(seed).without_checks()],
-            (_, Some("conditions")) => |seed| vec![Case::draw_conditions(seed)],
-            (_, Some("checked")) => |seed| vec![Case::draw_checked(seed)],
+        cases: match (oracle_mutant, serial.as_deref()) {
+            (Some((_, cases)), _) => cases,
+            (_, Some("conditions")) => |seed| vec![with_conditions(seed)],
+            (_, Some("checked")) => |seed| vec![Case::draw_checked(seed), Case::draw_mistakes(seed)],
             _ => |seed| {
-                [Case::draw, Case::draw_careless, Case::draw_conditions, Case::draw_checked]
+                [Case::draw, Case::draw_careless, with_conditions, Case::draw_checked, Case::draw_mistakes]
                     .map(|draw| draw(seed))
                     .into()
             },
@@ -115,6 +123,11 @@ fn main() -> ExitCode {
     }
     println!("{}", Value::from(result));
     ExitCode::from(u8::from(!failed.is_empty() || !failed_cases.is_empty()))
+}
+
+fn with_conditions(seed: u64) -> Case {
+    let case = Case::draw_conditions(seed);
+    if seed.is_multiple_of(3) { case } else { case.with_defaults() }
 }
 
 fn setting<T: FromStr>(name: &str) -> Option<T> {
@@ -183,10 +196,12 @@ impl Totals {
     fn add_comparison(&mut self, seed: u64, case: Case, comparison: &Comparison) {
         self.count("oracle_trace", comparison.trace >> 32);
         self.count("known_limits", comparison.known_limits as u64);
+        self.count("oracle_applied", comparison.applied as u64);
+        self.count("oracle_stopped", comparison.stopped as u64);
         for outcome in Outcome::ALL {
             self.count(outcome.name(), (comparison.outcome == outcome).into());
         }
-        if comparison.outcome.is_failure() && self.failed_cases.len() < MAX_PRINTED {
+        if comparison.outcome != Outcome::Serial && self.failed_cases.len() < MAX_PRINTED {
             let summary: Vec<String> = comparison.to_string().lines().take(2).map(str::to_owned).collect();
             println!("SEED={seed} fails: {}", summary.join(": "));
             self.failed_cases.push(case);

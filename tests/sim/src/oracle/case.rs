@@ -2,17 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::time::Duration;
 
 use serde_json::json;
 
 use super::SUBSCRIBER;
-use super::handler::{Branch, Edit, Method, Notice, OnFalse, Place, Read, Shape, Step, Task, Test, Write};
-use super::row::{Attributes, Field, Key, TABLES};
+use super::handler::{Method, Place, Step, Task};
+use super::mistakes::{
+    PARENT_NOT_RAISED, PUT_ERASES, READ_BEFORE_CALL, TOO_MANY_CHECKS, UNCHECKED_READ, UNGUARDED_PUT,
+};
+use super::row::{Attributes, Key, TABLES};
 use crate::plan::{Capacity, Failure, Fault, Plan, Target};
 
 pub(super) const SOURCE: &str = "/oracle";
 pub(super) const EVENT_TYPE: &str = "Task";
+pub(super) const CALL_TYPE: &str = "Call";
 
 /// Handlers, their messages, and the faults that they meet.
 #[derive(Debug, Clone)]
@@ -30,17 +33,20 @@ pub struct Case {
     pub(super) requests: Vec<Message>,
     /// The tables in which any typed write can fold.
     pub(super) folding: Vec<&'static str>,
-    pub(super) has_guards: bool,
-    /// Whether all tables are checked.
+    /// The value of `ALLOW_MISTAKES`.
+    pub(super) allowed: Vec<&'static str>,
+    /// Whether all tables are checked. Otherwise, none is.
     pub(super) is_checked: bool,
-    /// Whether each handler of an account's lines first reads and changes the account's parent.
+    /// The parent that the table of the lines names.
+    pub(super) guarded_by: Option<Place>,
+    pub(super) checks_parents: bool,
+    pub(super) has_guards: bool,
+    /// Whether each handler of an account's lines first reads and changes the account's parent by hand.
     pub(super) has_parents: bool,
     /// Whether items have more attributes than a guard can have.
     pub(super) has_wide_items: bool,
     /// Whether handlers have conditions. Each then has a write, so that an inbox row alone is that of a stale event.
     pub(super) has_conditions: bool,
-    /// Whether a reported mistake can explain a lost update. Otherwise, the library must keep the handlers apart by itself.
-    pub(super) can_lose_updates: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -68,106 +74,30 @@ impl Message {
 
 impl Task {
     pub(super) fn event_type(self) -> String {
-        self.single.map_or(EVENT_TYPE.to_owned(), |single| format!("{single:?}"))
+        let event_type = if self.call.is_some() { CALL_TYPE } else { EVENT_TYPE };
+        self.single.map_or(event_type.to_owned(), |single| format!("{single:?}"))
     }
 }
 
 impl Case {
-    /// Each event reads a struct, adds 1 to a field, and puts it.
-    #[must_use]
-    pub fn counter(events: u64, capacity: Capacity) -> Self {
-        let put = Branch(Write::Put(vec![Field::Count]), Notice::None);
-        Self::of(vec![reading(Field::Count, Test::Always, put.clone(), put)], 1, events, capacity)
-    }
-
-    /// The same as [`counter`](Self::counter), with a handler that waits after its read. Each message has its own FIFO group.
-    #[must_use]
-    pub fn slow_counter(events: u64, capacity: Capacity, is_fifo: bool) -> Self {
-        let mut case = Self::counter(events, capacity);
-        case.handlers[0][0].pause = Duration::from_millis(20);
-        case.plan.other_queues.extend(is_fifo.then_some(SUBSCRIBER));
-        case.messages.iter_mut().zip(0..).for_each(|(message, group)| message.group = group);
-        case
-    }
-
-    /// Each of an order's two events sets its flag, and emits if the other flag is set.
-    #[must_use]
-    pub fn waiting_for_two_events(orders: u64, capacity: Capacity) -> Self {
-        let handler = |own, other| {
-            let set = |notice| Branch(Write::Edit(vec![(own, Edit::Set)]), notice);
-            reading(other, Test::Below(1), set(Notice::None), set(Notice::Emit))
-        };
-        let handlers = vec![handler(Field::IsPaid, Field::IsPacked), handler(Field::IsPacked, Field::IsPaid)];
-        Self::of(handlers, orders, 2 * orders, capacity)
-    }
-
-    /// Each event reads a count. If that is below 3, it adds 1 and emits.
-    #[must_use]
-    pub fn at_most_three(events: u64, capacity: Capacity) -> Self {
-        let add = Branch(Write::Edit(vec![(Field::Count, Edit::Add)]), Notice::Emit);
-        let step = reading(Field::Count, Test::Below(3), add, Branch(Write::Nothing, Notice::None));
-        Self::of(vec![step], 1, events, capacity)
-    }
-
-    /// Each event reads a flattened struct, adds an attribute of its own, and puts it.
-    #[must_use]
-    pub fn new_attributes(events: u64, capacity: Capacity) -> Self {
-        let put = Branch(Write::PutBack, Notice::None);
-        let read = Some(Read { method: Method::GetItem, shape: Shape::Flat });
-        let step = Step { read, ..reading(Field::Members, Test::Always, put.clone(), put) };
-        Self { can_lose_updates: capacity.instances > 1, ..Self::of(vec![step], 1, events, capacity) }
-    }
-
-    /// Each event changes a parent, and lists two lines through an index. If a count is below 3, it adds 1 and emits.
-    #[must_use]
-    pub fn at_most_three_in_an_index(events: u64, capacity: Capacity) -> Self {
-        let mut case = Self { has_parents: true, ..Self::at_most_three(events, capacity) };
-        let steps = &mut case.handlers[0];
-        (steps[0].place, steps[0].read) = (Place::AllLines, Some(Read { method: Method::Index, shape: Shape::Row }));
-        steps.insert(0, Step::parent(Write::Edit(vec![(Field::Count, Edit::Add)])));
-        case
-    }
-
-    /// The same as [`at_most_three`](Self::at_most_three), with all events in one message and with reads of an outbox.
-    #[must_use]
-    pub fn at_most_three_in_one_message(events: u64) -> Self {
-        let mut case = Self::at_most_three(events, Capacity { instances: 1, batch_size: 1 });
-        case.handlers[0][0].read = Some(Read { method: Method::Outbox, shape: Shape::Row });
-        let tasks = case.messages.iter().flat_map(|message| message.tasks.clone()).collect();
-        Self { messages: vec![Message { tasks, group: 0, sent_at: 0 }], ..case }
-    }
-
-    /// Each event reads a stock of 100, takes 1 with a floor, and emits what it has read.
-    #[must_use]
-    pub fn numbered_tickets(events: u64, capacity: Capacity) -> Self {
-        let take = Branch(Write::Edit(vec![(Field::Stock, Edit::Take)]), Notice::Emit);
-        let step = reading(Field::Stock, Test::HasStock, take, Branch(Write::Nothing, Notice::None));
-        let (key, stock) = (Key::Account(1), (Field::Stock.name(), json!(100)));
-        let items = [(key, key.attributes().into_iter().chain([stock]).collect())].into();
-        Self { items, is_checked: true, ..Self::of(vec![step], 1, events, capacity) }
-    }
-
-    /// Returns a case without faults in which all events arrive at once, and the handlers take turns.
-    fn of(steps: Vec<Step>, accounts: u64, events: u64, capacity: Capacity) -> Self {
-        let message = |number: u64| {
-            let (round, handler) = (number / steps.len() as u64, number as usize % steps.len());
-            let task = Task { number, handler, account: 1 + round % accounts, amount: 1, single: None };
-            Message { tasks: vec![task], group: 0, sent_at: 0 }
-        };
+    /// Returns a case with checked tables, and without items, messages and faults.
+    pub(super) fn new(handlers: Vec<Vec<Step>>, accounts: u64) -> Self {
         Self {
-            plan: Plan { capacity: Some(capacity), ..Plan::default() },
-            messages: (0..events).map(message).collect(),
-            handlers: steps.into_iter().map(|step| vec![step]).collect(),
+            plan: Plan::default(),
+            handlers,
             accounts,
             items: BTreeMap::new(),
+            messages: Vec::new(),
             requests: Vec::new(),
             folding: Vec::new(),
+            allowed: Vec::new(),
+            is_checked: true,
+            guarded_by: None,
+            checks_parents: true,
             has_guards: true,
-            is_checked: false,
             has_parents: false,
             has_wide_items: false,
             has_conditions: false,
-            can_lose_updates: false,
         }
     }
 
@@ -182,13 +112,38 @@ impl Case {
     #[must_use]
     pub fn without_guards(self) -> Self {
         let messages = self.messages.into_iter().map(|message| Message { sent_at: 0, ..message }).collect();
-        Self { has_guards: false, messages, ..self }
+        Self { has_guards: false, is_checked: false, allowed: vec![UNGUARDED_PUT], messages, ..self }
     }
 
-    /// The mutant of checked tables: only the items that a handler writes are guarded, and a floor replaces a guard.
+    /// Reads all tables `unchecked`: only the items that a handler writes are guarded, and a floor replaces a guard. For handlers
+    /// that rely on checks, this is a mutant.
     #[must_use]
     pub fn without_checks(self) -> Self {
-        Self { is_checked: false, ..self }
+        Self { is_checked: false, allowed: vec![UNGUARDED_PUT], ..self }
+    }
+
+    /// Checks all tables, and allows no mistake.
+    #[must_use]
+    pub fn with_defaults(self) -> Self {
+        Self { is_checked: true, allowed: Vec::new(), ..self }
+    }
+
+    /// The mutant in which a read that cannot be checked stops nothing.
+    #[must_use]
+    pub fn without_stops(self) -> Self {
+        Self { allowed: vec![UNCHECKED_READ, READ_BEFORE_CALL, TOO_MANY_CHECKS, PARENT_NOT_RAISED], ..self }
+    }
+
+    /// The mutant in which a list does not check its parent. The writers still raise its number.
+    #[must_use]
+    pub fn without_parent_checks(self) -> Self {
+        Self { checks_parents: false, ..self }
+    }
+
+    /// The mutant in which every put replaces its item.
+    #[must_use]
+    pub fn with_whole_puts(self) -> Self {
+        Self { allowed: vec![PUT_ERASES], ..self }
     }
 
     /// Sends all messages at once to a queue of this kind, without requests, folding tables and faults.
@@ -223,6 +178,21 @@ impl Case {
         Self { messages, plan: Plan { capacity, faults: Vec::new(), ..self.plan }, ..self }
     }
 
+    /// Returns each event by its number.
+    pub(super) fn tasks(&self) -> BTreeMap<u64, Task> {
+        let tasks = self.messages.iter().chain(&self.requests).flat_map(|message| &message.tasks);
+        tasks.map(|task| (task.number, *task)).collect()
+    }
+
+    pub(super) fn is_request(&self, event: u64) -> bool {
+        self.requests.iter().any(|request| request.tasks[0].number == event)
+    }
+
+    /// Returns whether a commit knows the items that its handler has read in this way.
+    pub(super) fn remembers(&self, method: Method) -> bool {
+        self.has_guards && (method.guards() || self.is_checked && matches!(method, Method::Outbox | Method::OwnReads))
+    }
+
     /// Returns whether the clocks have no error and every response arrives in time, so that due times can be checked.
     pub(super) fn has_exact_clocks(&self) -> bool {
         self.plan.seed.is_multiple_of(2) && self.plan.faults.iter().all(leaves_no_doubt)
@@ -253,33 +223,9 @@ impl Case {
     }
 }
 
-impl Step {
-    /// Returns a step that reads the count of the parent, which `write` must increase.
-    pub(super) fn parent(write: Write) -> Self {
-        let write = Branch(write, Notice::None);
-        Self { place: Place::Parent, ..reading(Field::Count, Test::Always, write.clone(), write) }
-    }
-}
-
 /// Returns whether a fault lets no request arrive after its sender has stopped waiting.
 pub(super) fn leaves_no_doubt(fault: &Fault) -> bool {
     fault.failure == Failure::Throttles || matches!(fault.target, Target::Queue(_))
-}
-
-fn reading(field: Field, test: Test, then: Branch, otherwise: Branch) -> Step {
-    let read = Some(Read { method: Method::GetItem, shape: Shape::Row });
-    Step {
-        place: Place::Account,
-        read,
-        looks_at: vec![field],
-        test,
-        then,
-        otherwise,
-        conditions: Vec::new(),
-        on_false: OnFalse::Rerun,
-        is_sdk: false,
-        pause: Duration::ZERO,
-    }
 }
 
 /// Returns the list without each half, then without each quarter, and at last without each element.
@@ -297,6 +243,7 @@ impl fmt::Display for Case {
         let Capacity { instances, batch_size } = self.plan.capacity.unwrap();
         writeln!(f, "Seed {}: a {queue} queue, {instances} instances, batches of {batch_size}", self.plan.seed)?;
         writeln!(f, "Folding tables: {:?}; checked: {}", self.folding, self.is_checked)?;
+        writeln!(f, "Lines are guarded by: {:?}; allowed: {:?}", self.guarded_by, self.allowed)?;
         self.plan.faults.iter().try_for_each(|fault| writeln!(f, "Fault: {fault}"))?;
         for (position, steps) in self.handlers.iter().enumerate() {
             steps.iter().try_for_each(|step| writeln!(f, "Handler {position}: {step:?}"))?;

@@ -1,19 +1,20 @@
 //! Runs the plain loop in the order of the commits, and compares it with what the library has left in the tables.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::fmt::Debug;
 
 use serde_json::{Value, json};
 
 use super::SUBSCRIBER;
 use super::case::Case;
-use super::handler::{DELAY, FIRST_DUE, Note, Step, Task};
+use super::handler::{DELAY, FIRST_DUE, Note, Step};
+use super::mistakes::READ_BEFORE_CALL;
 use super::observed::Observed;
 use super::plain_loop::{Cause, PlainLoop, Version};
 use super::refusals::{Refusal, State, Verdict, commits_before, endless_batch};
 use super::row::{Attributes, Item, Key, LINES_OF_ACCOUNT, TABLES, TAGS, convert, from_item};
 use crate::audit::{integer, since_start, string};
-use crate::world::{TIMERS, World, lock, millis};
+use crate::world::{TIMERS, World, millis};
 
 /// The milliseconds that can pass between the start of a timer's duration and its commit.
 const COMMIT_TIME: u64 = 250;
@@ -39,20 +40,26 @@ pub(super) struct Findings {
     pub(super) known_limits: usize,
 }
 
-pub(super) fn findings(case: &Case, world: &World) -> Findings {
-    let observed = std::mem::take(&mut *lock(&world.observed));
-    let commits = commits(case, world, &observed);
+pub(super) fn findings(case: &Case, world: &World, observed: &Observed) -> Findings {
+    let commits = commits(case, world, observed);
     let mut quarantined = quarantined(case, world);
     if case.plan.is_fifo(SUBSCRIBER) {
         wait_for_groups(case, &commits, &mut quarantined);
     }
-    let refusals = refusals(case, &observed, &commits, &quarantined);
+    let refusals = refusals(case, observed, &commits, &quarantined);
     let (plain, Findings { differences: mut found, known_limits }) = run_loop(case, &commits, refusals);
-    let has_ended =
-        |event: &u64| quarantined.contains_key(event) || commits.iter().any(|commit| commit.event == *event);
-    let open = tasks(case).into_keys().filter(|event| !has_ended(event));
+    let has_ended = |event: &u64| {
+        quarantined.contains_key(event)
+            || commits.iter().any(|commit| commit.event == *event)
+            || case.is_request(*event) && observed.was_refused(*event)
+    };
+    let open = case.tasks().into_keys().filter(|event| !has_ended(event));
     found.extend(open.map(|event| format!("event {event} is neither applied nor in quarantine")));
-    found.extend(endless_batch(case, &observed));
+    found.extend(endless_batch(case, observed));
+    let stopped = observed.invocations.iter().filter_map(|invocation| invocation.committed_stop());
+    found.extend(stopped.map(|event| format!("event {event} is committed by the run that is stopped")));
+    found.extend(wrong_calls(case, &commits, observed));
+    found.extend(has_lost_set(world).then(|| "a set has become a list".to_owned()));
     let waiting = world.queue(SUBSCRIBER).waiting().len();
     found.extend((waiting > 0).then(|| format!("{waiting} messages are still in the queue")));
     if case.plan.is_fifo(SUBSCRIBER) {
@@ -68,9 +75,34 @@ pub(super) fn findings(case: &Case, world: &World) -> Findings {
 }
 
 /// Returns whether the string set of an item has been a list.
-pub(super) fn has_lost_set(world: &World) -> bool {
+fn has_lost_set(world: &World) -> bool {
     let mut versions = TABLES.iter().flat_map(|table| world.tables.stream(table)).filter_map(|record| record.new_image);
     versions.any(|item| item.get(TAGS).is_some_and(|tags| !tags.is_ss()))
+}
+
+/// Checks that each applied event has made its call with one key, and that a stopped call was not sent.
+fn wrong_calls(case: &Case, commits: &[Commit], observed: &Observed) -> Vec<String> {
+    let difference = |event: u64| {
+        let allowed = if commits.iter().any(|commit| commit.event == event) {
+            1..=1
+        } else {
+            0..=usize::from(observed.stops().all(|(stopped, name)| *stopped != event || name != READ_BEFORE_CALL))
+        };
+        let keys = observed.calls.iter().filter(|(caller, _)| *caller == event).count();
+        (!allowed.contains(&keys)).then(|| format!("event {event} has called with {keys} keys"))
+    };
+    let callers = case.tasks().into_values().filter(|task| task.call.is_some() && !case.is_request(task.number));
+    callers.map(|task| task.number).filter_map(difference).collect()
+}
+
+/// Returns whether an inbox row is not that of a refused request.
+pub(super) fn is_commit(row: &Item) -> bool {
+    !row.contains_key("oncebox_refused_at")
+}
+
+/// Returns the event of an inbox row.
+pub(super) fn event_of(row: &Item) -> u64 {
+    string(row, "pk").rsplit('#').next().unwrap().parse().unwrap()
 }
 
 /// Returns the due time of a timer, unless it was set for a duration.
@@ -89,7 +121,7 @@ fn early_timer(world: &World) -> Option<String> {
 
 fn commits(case: &Case, world: &World, observed: &Observed) -> Vec<Commit> {
     let commit = |row: Item, at| Commit {
-        event: string(&row, "pk").rsplit('#').next().unwrap().parse().unwrap(),
+        event: event_of(&row),
         at: since_start(world, at),
         is_stale: case.has_conditions && observed.lone_rows.contains(&row),
     };
@@ -98,14 +130,9 @@ fn commits(case: &Case, world: &World, observed: &Observed) -> Vec<Commit> {
         .stream("inbox")
         .into_iter()
         .map(|record| (record.new_image.unwrap(), record.written_at))
-        .filter(|(row, _)| !row.contains_key("oncebox_refused_at"))
+        .filter(|(row, _)| is_commit(row))
         .map(|(row, at)| commit(row, at))
         .collect()
-}
-
-fn tasks(case: &Case) -> BTreeMap<u64, Task> {
-    let tasks = case.messages.iter().chain(&case.requests).flat_map(|message| &message.tasks);
-    tasks.map(|task| (task.number, *task)).collect()
 }
 
 fn quarantined(case: &Case, world: &World) -> HashMap<u64, Quarantined> {
@@ -144,7 +171,7 @@ fn refusals(
     commits: &[Commit],
     quarantined: &HashMap<u64, Quarantined>,
 ) -> Vec<Refusal> {
-    let (tasks, events) = (tasks(case), Vec::from_iter(commits.iter().map(|commit| commit.event)));
+    let (tasks, events) = (case.tasks(), Vec::from_iter(commits.iter().map(|commit| commit.event)));
     let before = commits_before(case, observed, &events);
     let refusal = |event: u64, verdict, decided_at| Refusal {
         task: tasks[&event],
@@ -162,7 +189,7 @@ fn refusals(
             ..refusal(*event, Verdict::Retried(error.clone()), invocation.ended_at)
         }));
     }
-    // After a retry that is checked above, the handler gives up.
+    // After a stop, or a retry that is checked above, the handler gives up.
     for event in tasks.keys().filter(|event| !events.contains(event) && !observed.was_refused(**event)) {
         refusals.extend(quarantined.get(event).map(|entry| Refusal {
             started_at: entry.started_at,
@@ -174,7 +201,7 @@ fn refusals(
 
 /// Runs the applied events, and looks in the states between them for the cause of each refusal.
 fn run_loop<'a>(case: &'a Case, commits: &[Commit], mut refusals: Vec<Refusal>) -> (PlainLoop<'a>, Findings) {
-    let (mut plain, mut findings, mut open, mut since) = (PlainLoop::new(case), Findings::default(), tasks(case), 0);
+    let (mut plain, mut findings, mut open, mut since) = (PlainLoop::new(case), Findings::default(), case.tasks(), 0);
     let mut excused = BTreeSet::new();
     let key = |refusal: &Refusal| (refusal.task.number, refusal.decided_at);
     for position in 0..=commits.len() {
@@ -238,9 +265,11 @@ fn different_items(case: &Case, world: &World, plain: &PlainLoop<'_>) -> Vec<Str
         }
     }
     let of_account = |account| {
-        (0..LINES_OF_ACCOUNT)
-            .map(move |line| Key::Line(account, line))
-            .chain([Key::Account(account), Key::Parent(account)])
+        (0..LINES_OF_ACCOUNT).map(move |line| Key::Line(account, line)).chain([
+            Key::Account(account),
+            Key::Parent(account),
+            Key::Head(account),
+        ])
     };
     let difference = |key: Key| {
         let mut stream = streams.remove(&(key.table(), key.attributes())).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Draws a case from a seed.
+//! Draws a case from a seed. The handlers of this module read `unchecked`.
 //!
 //! Careful handlers stay within the limits that `docs/guarantees.md` states for guards:
 //!
@@ -18,6 +18,7 @@ use fastrand::Rng;
 use super::SUBSCRIBER;
 use super::case::{Case, Message, leaves_no_doubt};
 use super::handler::{Branch, Edit, Method, Notice, OnFalse, Place, Read, Shape, Step, Task, Test, Write};
+use super::mistakes::{NEW_ATTRIBUTE, UNGUARDED_PUT};
 use super::row::{Attributes, Field, Key, LINES_OF_ACCOUNT, RATE, Row, TABLES};
 use crate::plan::{Capacity, Failure, Fault, Plan, Target};
 
@@ -36,7 +37,7 @@ pub(super) enum Style {
     OneInstance,
     /// The events of one message run one after the other, so handlers need no guard at all.
     OneMessage,
-    /// Handlers on any number of instances make mistakes that the library must report.
+    /// Handlers on any number of instances make mistakes that the library must stop.
     Careless,
     /// The module `draw_conditions` has these handlers.
     Conditions,
@@ -73,15 +74,11 @@ impl Case {
             items: draw.items(accounts, has_wide_items),
             messages: draw.messages(handlers.len(), accounts, millis),
             folding: draw.some_of(&TABLES, folds),
-            handlers,
-            accounts,
-            requests: Vec::new(),
-            has_guards: true,
+            allowed: if draw.is_alone() { vec![NEW_ATTRIBUTE, UNGUARDED_PUT] } else { Vec::new() },
             is_checked: false,
             has_parents: draw.has_parents,
             has_wide_items,
-            has_conditions: false,
-            can_lose_updates: style == Style::Careless,
+            ..Self::new(handlers, accounts)
         }
     }
 }
@@ -175,7 +172,7 @@ impl Draw {
                 row.change(field, 0, self.random.i64(0..12));
                 item.insert(field.name(), row.value(field));
             }
-            item.extend(self.random.bool().then(|| (RATE.0.to_owned(), RATE.1.parse::<f64>().unwrap().into())));
+            item.extend(self.random.bool().then(|| (RATE.0.to_owned(), RATE.1.into())));
             item.extend((0..WIDE).filter(|_| are_wide).map(|number| (format!("other_{number}"), true.into())));
             (key, item)
         };
@@ -196,6 +193,7 @@ impl Draw {
                 account: if self.percent(busy) { 1 } else { self.random.u64(1..=accounts) },
                 amount: self.random.i64(1..=4),
                 single: singles.is_some_and(|singles| self.percent(singles)).then(|| self.single()),
+                call: None,
             };
             let tasks = (next..next + count).map(task).collect();
             let message = Message { tasks, group: self.random.u64(..groups), sent_at: next * millis / events };
@@ -266,11 +264,7 @@ impl Draw {
             _ if self.percent(20) => self.one_of(&[Shape::Map, Shape::Flat]),
             _ => self.one_of(&shapes),
         };
-        let mut looks_at = match shape {
-            Shape::Row | Shape::Map | Shape::Flat => self.fields(&Field::all()),
-            Shape::Numbers => self.fields(&Field::NUMBERS),
-            Shape::Status => self.fields(&Field::STATUS),
-        };
+        let mut looks_at = self.fields(&shape.fields());
         let is_sdk = self.is_sdk();
         let below = Test::Below(self.one_of(&[1, 3, 30]));
         let test = if matches!(shape, Shape::Row | Shape::Numbers) && !is_sdk && self.percent(25) {
@@ -338,8 +332,9 @@ impl Draw {
             }
             Place::Line | Place::AllLines => return None,
             _ if self.percent(25) => {
-                let put = || Write::PutPlain(fields.clone());
-                (Read { method, shape: Shape::Row }, fields.clone(), [put(), put()])
+                let [with_set, without] =
+                    [Field::Tags, Field::Owner].map(|field| Write::PutRead(vec![Field::Count, field]));
+                (Read { method, shape: Shape::Plain }, vec![Field::Count], [with_set, without])
             }
             _ => {
                 let shape = self.one_of(&[Shape::Map, Shape::Flat]);
@@ -362,7 +357,7 @@ impl Draw {
         })
     }
 
-    /// Only a put is reported, so handlers on several instances use no other write.
+    /// Only a put is stopped, so handlers on several instances use no other write.
     fn new_member(&mut self) -> Write {
         if self.is_alone() && self.percent(60) {
             Write::Edit(vec![(Field::Members, self.one_of(&[Edit::Add, Edit::Add, Edit::Set]))])

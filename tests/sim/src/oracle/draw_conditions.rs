@@ -10,10 +10,12 @@ use fastrand::Rng;
 use super::case::Case;
 use super::draw::{Draw, Style};
 use super::handler::{Branch, Condition, Edit, Method, Notice, OnFalse, Place, Read, Shape, Single, Step, Test, Write};
+use super::mistakes::COMPARES_MISSING;
 use super::row::{FILLER, Field, Key, TABLES};
 
 impl Case {
-    /// Draws handlers with conditions on a few untidy items. Half of the cases have one instance and no fault.
+    /// Draws handlers with conditions on a few untidy items. Half of the cases have one instance and no fault. The tables are
+    /// unchecked, and a comparison may meet a missing attribute, until [`with_defaults`](Self::with_defaults).
     #[must_use]
     pub fn draw_conditions(seed: u64) -> Self {
         let random = Rng::with_seed(seed.rotate_left(32));
@@ -40,15 +42,10 @@ impl Case {
             items,
             messages: draw.messages(handlers.len(), accounts, millis),
             folding: draw.some_of(&TABLES, folds),
-            handlers,
-            accounts,
-            requests: Vec::new(),
-            has_guards: true,
+            allowed: vec![COMPARES_MISSING],
             is_checked: false,
-            has_parents: false,
-            has_wide_items: false,
             has_conditions: true,
-            can_lose_updates: false,
+            ..Self::new(handlers, accounts)
         }
     }
 }

@@ -8,8 +8,9 @@ use std::time::Duration;
 use aws_sdk_dynamodb::operation::query::QueryInput;
 use aws_sdk_dynamodb::types::{Delete, Put, TransactWriteItem, Update};
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join_all};
 use jiff::{SignedDuration, Timestamp};
+use oncebox::call::{CallError, ClientCall};
 use oncebox::config::Reader;
 use oncebox::consumer::{Consumer, Verdict};
 use oncebox::decode;
@@ -25,15 +26,20 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::SUBSCRIBER;
-use super::case::{Case, EVENT_TYPE, SOURCE};
-use super::handler::{self, Action, Change, Condition, DELAY, Effect, Method, Note, OnFalse, Tables, Task};
+use super::case::{CALL_TYPE, Case, EVENT_TYPE, SOURCE};
+use super::compare::{event_of, is_commit};
+use super::handler::{
+    self, Action, Call, Change, Condition, DELAY, Effect, Method, Note, OnFalse, Place, Shape, Tables, Task,
+};
 use super::observed::Invocation;
 use super::row::{
-    ACCOUNTS, Decimal, Field, INDEX, Key, LINES, Status, TAGS, TOTALS, convert, from_item, to_attribute, to_item,
+    ACCOUNTS, Decimal, Field, HEAD, INDEX, Key, LINES, Numbers, Plain, Row, Status, TAGS, TOTALS, convert, from_item,
+    parse, to_attribute, to_item,
 };
 use crate::functions::{MAX_CLOCK_ERROR, MAX_RECEIVES, timeout};
 use crate::latency::{self, about};
 use crate::network::Network;
+use crate::provider::KEY_LIFETIME;
 use crate::request_hash::Traced;
 use crate::sqs::{self, QueueClient};
 use crate::topology::Topic;
@@ -43,6 +49,9 @@ oncebox::event!(Note = "Noted", aggregate "Thing", id about);
 
 /// Parts of the errors with which an event is retried because of its own writes.
 const REFUSALS: [&str; 3] = ["a condition of the effects was false", "ValidationError", "does not exist"];
+
+/// The shortest timeout of a call, which fits into that of the function.
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An instance of the function.
 pub(crate) struct Process {
@@ -56,13 +65,19 @@ impl Process {
         let (connection, database) = Connection::open(world, case);
         let parts = EnvParts::new(Reader::new(setting), database.clone(), aws_config(ScriptedTransport::default()));
         let wired = parts.wire(|env| {
-            env.consumer("oracle", App::new(case, &connection, env.database(), env.outbox()))
+            let consumer = env
+                .consumer("oracle", App::new(case, &connection, env.database(), env.outbox()))
                 .queue(Arc::new(QueueClient(Arc::clone(world), SUBSCRIBER)))
                 .decode(decode::with(|message| Ok(several_events(message.body())?)))
                 .on_type(EVENT_TYPE, handle)
                 .on_type("Change", change)
                 .on_type("Insert", insert)
-                .on_type("Upsert", upsert)
+                .on_type("Upsert", upsert);
+            if case.tasks().values().any(|task| task.call.is_some()) {
+                consumer.pending_calls("pending-calls").on_type(CALL_TYPE, call)
+            } else {
+                consumer
+            }
         });
         let Wired::Consumer(consumer) = wired.now_or_never().unwrap().unwrap() else {
             unreachable!("it is a consumer")
@@ -80,10 +95,14 @@ impl Process {
         self.connection.observe(|invocation, now| {
             invocation.ended_at = now;
             for (result, events) in results.iter().zip(&events) {
-                invocation.refused.extend(result.events().filter_map(|(position, verdict)| {
-                    let Verdict::Transient(error) = verdict else { return None };
-                    REFUSALS.iter().any(|words| error.contains(words)).then(|| (events[position], error.clone()))
-                }));
+                for (position, verdict) in result.events() {
+                    let Verdict::Transient(error) = verdict else { continue };
+                    if !invocation.note_stop(events[position], error)
+                        && REFUSALS.iter().any(|words| error.contains(words))
+                    {
+                        invocation.refused.push((events[position], error.clone()));
+                    }
+                }
             }
         });
         batch.iter().zip(results).filter(|(_, result)| result.is_retried()).map(|(message, _)| message.id()).collect()
@@ -121,17 +140,42 @@ fn events_of(body: &str) -> Vec<u64> {
 pub(super) struct App {
     case: Arc<Case>,
     tables: [Table; 3],
-    /// Remembers nothing. In the mutant, it replaces the `Reads` of each run.
+    lines_without_parent: Table,
+    /// Remembers nothing of an unchecked table. In the mutant, it replaces the `Reads` of each run.
     own_reads: Reads,
     pub(super) outbox: Outbox,
-    connection: Connection,
+    pub(super) connection: Connection,
 }
 
 async fn handle(task: Message<Task>, reads: Reads, app: Arc<App>) -> Result<Effects, HandlerError> {
-    let effects = app.decide(*task, &reads).await;
-    app.returning(*task)?;
-    let effects = effects?.ok_or_else(|| HandlerError::permanent("the handler refuses the event"))?;
-    Ok(effects.into_iter().fold(Effects::new(), |effects, effect| match effect {
+    Ok(to_effects(&app, app.run(*task, &reads).await?))
+}
+
+async fn call(task: Message<Task>, reads: Reads, app: Arc<App>) -> Result<ClientCall, HandlerError> {
+    let (task, connection) = (*task, app.connection.clone());
+    let send = move |event: u64, key| async move {
+        lock(&connection.network().0.observed).calls.insert((event, key));
+        about(latency::SNS).await;
+        Ok::<_, CallError>(())
+    };
+    let call = ClientCall::idempotent("provider", Duration::from_millis(KEY_LIFETIME), task.number, send);
+    let call = call.timeout(CALL_TIMEOUT);
+
+    let reads_first = matches!(task.call, Some(Call::AfterReads | Call::WithoutThen));
+    let decided = if reads_first { Some(app.run(task, &reads).await?) } else { None };
+    let then = move |_, own: Reads| {
+        let (app, decided) = (Arc::clone(&app), decided.clone());
+        let reads = if task.call == Some(Call::WithOuterReads) { reads.clone() } else { own };
+        async move {
+            let effects = if let Some(effects) = decided { effects } else { app.run(task, &reads).await? };
+            Ok(to_effects(&app, effects))
+        }
+    };
+    Ok(if task.call == Some(Call::WithoutThen) { call } else { call.then(then) })
+}
+
+fn to_effects(app: &App, effects: Vec<Effect>) -> Effects {
+    effects.into_iter().fold(Effects::new(), |effects, effect| match effect {
         Effect::Write { action: Action::Check, .. } if !app.case.has_guards => effects,
         Effect::Write { key, action, is_sdk, .. } if is_sdk && !matches!(action, Action::Check) => {
             effects.write(sdk_write(key, action))
@@ -144,7 +188,7 @@ async fn handle(task: Message<Task>, reads: Reads, app: Arc<App>) -> Result<Effe
         Effect::Schedule { name, due: Some(due), note } => effects.schedule(name, due, note),
         Effect::Schedule { name, due: None, note } => effects.schedule(name, DELAY, note),
         Effect::Cancel { name, about } => effects.cancel::<Note>(about, name),
-    }))
+    })
 }
 
 async fn change(task: Message<Task>, app: Arc<App>) -> Result<effect::Change, HandlerError> {
@@ -171,9 +215,20 @@ impl App {
     fn new(case: &Arc<Case>, connection: &Connection, database: Database, outbox: Outbox) -> Arc<Self> {
         let tables = [Table::new(ACCOUNTS, ["id"]), Table::new(TOTALS, ["id"]), Table::new(LINES, ["pk", "sk"])];
         let tables = tables.map(|table| if case.folding.contains(&table.name()) { table.folding() } else { table });
-        let tables = tables.map(|table| if case.is_checked { table.checked() } else { table });
-        let (case, connection) = (Arc::clone(case), connection.clone());
-        Arc::new(Self { case, tables, own_reads: Reads::new(database), outbox, connection })
+        let [accounts, totals, lines] = tables.map(|table| if case.is_checked { table } else { table.unchecked() });
+        let guarded = match case.guarded_by {
+            None => lines.clone(),
+            Some(Place::Head) => lines.guarded_by(&lines, (HEAD, Field::Changes)),
+            Some(_) => lines.guarded_by(&totals, Field::Changes),
+        };
+        Arc::new(Self {
+            case: Arc::clone(case),
+            tables: [accounts, totals, guarded],
+            lines_without_parent: lines,
+            own_reads: Reads::new(database),
+            outbox,
+            connection: connection.clone(),
+        })
     }
 
     /// Starts a process that takes one request.
@@ -190,7 +245,15 @@ impl App {
         handler::handle(&self.case.handlers[task.handler], task, self.case.accounts, &tables).await
     }
 
-    /// Notes that a handler returns now. It gives up on an event whose writes have failed, which could be retried for days.
+    /// Does the same in a consumer, where a refusal is an error.
+    async fn run(&self, task: Task, reads: &Reads) -> Result<Vec<Effect>, HandlerError> {
+        let effects = self.decide(task, reads).await;
+        self.returning(task)?;
+        effects?.ok_or_else(|| HandlerError::permanent("the handler refuses the event"))
+    }
+
+    /// Notes that a handler returns now. It gives up on an event that was stopped or whose writes have failed, which could be retried
+    /// for days.
     fn returning(&self, task: Task) -> Result<(), HandlerError> {
         self.connection.observe(|invocation, now| invocation.returns.push((task.number, now)));
         let gives_up = lock(&self.connection.network().0.observed).was_refused(task.number);
@@ -212,27 +275,33 @@ impl Tables for (&App, &Reads) {
     ) -> Result<Vec<Option<T>>, HandlerError> {
         let (&(app, reads), key) = (self, keys[0]);
         let (table, reads) = (app.table(key), if method == Method::OwnReads { &app.own_reads } else { reads });
-        let plain = |item: Item| convert::<T>(&from_item(&item));
+        let plain = |item: Item| parse::<T>(&from_item(&item));
+        if let Key::Setting(_) = key {
+            return try_join_all(keys.iter().map(|key| reads.get_item(table, key.attributes()))).await;
+        }
         if keys.len() == 1 {
             return Ok(vec![match method {
                 Method::GetItem | Method::Prefix | Method::OwnReads => reads.get_item(table, key.attributes()).await?,
-                Method::Get => reads.get(&table.unchecked(), to_item(&key.attributes())).await?.map(plain),
+                Method::Get => reads.get(table, to_item(&key.attributes())).await?.map(plain),
                 Method::Outbox => app.outbox.get_item(table, key.attributes()).await?,
                 Method::OwnClient => app.connection.get(key.table(), to_item(&key.attributes())).await?.map(plain),
-                Method::Index => unreachable!("an index has all lines"),
+                Method::Index | Method::Scan | Method::WithoutParent => unreachable!("these read all lines"),
             }]);
         }
-        let list = table.list(key.partition());
+        let list = if app.case.checks_parents { table.clone() } else { table.unchecked() }.list(key.partition());
         let mut lines: Vec<T> = match method {
             // The filter sees other attributes than most handlers, which must change no result and no report.
             Method::GetItem => reads.all(list.filter(|_: Status| true)).await?,
             Method::Get | Method::OwnReads => reads.all(list).await?,
             Method::Prefix => reads.all(list.begins_with("line-")).await?,
             Method::Index => reads.all(list.index(INDEX.0, INDEX.1)).await?,
+            Method::Scan => reads.all(table.scan()).await?,
+            Method::WithoutParent => reads.all(app.lines_without_parent.list(key.partition())).await?,
             Method::Outbox | Method::OwnClient => unreachable!("these read single items"),
         };
         let take = |key: &Key| {
-            let position = lines.iter().position(|line| json!(line)["sk"] == key.attributes()["sk"])?;
+            let has_key = |line: serde_json::Value| key.attributes().iter().all(|(name, value)| line[name] == *value);
+            let position = lines.iter().position(|line| has_key(json!(line)))?;
             Some(lines.remove(position))
         };
         Ok(keys.iter().map(take).collect())
@@ -246,8 +315,12 @@ impl Tables for (&App, &Reads) {
 pub(super) fn typed_write(table: &Table, key: Key, action: Action) -> Write {
     let item = table.item(key.attributes());
     match action {
-        Action::Put(row) => table.put(row),
-        Action::PutMap(item) => table.put(item),
+        Action::Put(item, Shape::Row, _) => table.put(convert::<Row>(&item)),
+        Action::Put(item, Shape::Numbers, _) => table.put(convert::<Numbers>(&item)),
+        Action::Put(item, Shape::Status, _) => table.put(convert::<Status>(&item)),
+        Action::Put(item, Shape::Plain, _) => table.put(convert::<Plain>(&item)),
+        Action::Put(item, Shape::Map | Shape::Flat, _) => table.put(item),
+        Action::Replace(item) => table.replace(convert::<Row>(&item)),
         Action::Delete => item.delete(),
         Action::Check => item,
         Action::Update(changes) => changes.into_iter().fold(item, |write, (name, change)| match change {
@@ -288,8 +361,10 @@ pub(super) fn sdk_write(key: Key, action: Action) -> TransactWriteItem {
     let write = TransactWriteItem::builder();
     let put = |item: Result<Item, _>| Put::builder().table_name(table).set_item(item.ok()).build().unwrap();
     let changes = match action {
-        Action::Put(row) => return write.put(put(dynamodb::to_item(&row))).build(),
-        Action::PutMap(item) => return write.put(put(dynamodb::to_item(&item))).build(),
+        Action::Put(item, Shape::Row, _) | Action::Replace(item) => {
+            return write.put(put(dynamodb::to_item(&convert::<Row>(&item)))).build();
+        }
+        Action::Put(item, ..) => return write.put(put(dynamodb::to_item(&item))).build(),
         Action::Delete => {
             return write.delete(Delete::builder().table_name(table).set_key(key).build().unwrap()).build();
         }
@@ -317,7 +392,7 @@ pub(super) fn sdk_write(key: Key, action: Action) -> TransactWriteItem {
 
 /// The network and the clock of a process. An `Env` is never dropped, so it must not keep the world of a finished run.
 #[derive(Debug, Clone)]
-struct Connection {
+pub(super) struct Connection {
     world: Weak<World>,
     clock_error: SignedDuration,
     /// The position of its latest invocation among those that were observed.
@@ -345,7 +420,7 @@ impl Connection {
     }
 
     /// Adds to what is known about the running invocation. `note` also gets the time.
-    fn observe(&self, note: impl FnOnce(&mut Invocation, u64)) {
+    pub(super) fn observe(&self, note: impl FnOnce(&mut Invocation, u64)) {
         let world = self.network().0;
         note(&mut lock(&world.observed).invocations[self.invocation.load(Ordering::Relaxed)], world.now());
     }
@@ -367,7 +442,12 @@ impl Store for Connection {
             if let [TransactWriteItem { put: Some(row), .. }] = &actions[..] {
                 lock(&self.network().0.observed).lone_rows.push(row.item.clone());
             }
+            let rows = actions.iter().filter_map(|action| action.put()).filter(|put| put.table_name == "inbox");
+            let events = Vec::from_iter(rows.filter(|row| is_commit(&row.item)).map(|row| event_of(&row.item)));
             let result = self.network().transact(actions, token).await;
+            if result.is_ok() {
+                self.observe(|invocation, _| invocation.committed.extend(events));
+            }
             let is_own_fault =
                 |code: &CancelCode| matches!(code, CancelCode::ConditionalCheckFailed | CancelCode::ValidationError);
             if result.is_ok()
@@ -409,8 +489,13 @@ impl Store for Connection {
         })
     }
 
-    fn scan<'a>(&'a self, _: &'a str, _: Option<&'a str>, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        unreachable!("a consumer does not scan")
+    fn scan<'a>(
+        &'a self,
+        table: &'a str,
+        index: Option<&'a str>,
+        start: Option<Item>,
+    ) -> BoxFuture<'a, Result<Page, StoreError>> {
+        async move { self.network().scan(table, index, start).await }.boxed()
     }
 
     fn query_due<'a>(&'a self, _: &'a str, _: u8, _: i64, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::row::{Attributes, Field, Flat, Key, LINES_OF_ACCOUNT, Numbers, Row, Status, convert};
+use super::row::{Attributes, Field, Flat, Key, LINES_OF_ACCOUNT, Numbers, Plain, Row, Status, convert, parse};
 
 /// Later than any run, so that no timer fires.
 pub(super) const FIRST_DUE: Timestamp = Timestamp::constant(1_900_000_000, 0);
@@ -26,6 +26,20 @@ pub(super) struct Task {
     pub(super) amount: i64,
     /// Replaces the effects of its handler.
     pub(super) single: Option<Single>,
+    pub(super) call: Option<Call>,
+}
+
+/// Where a handler makes a call. A route makes none: it has `commit.run` in the place of `.then`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Call {
+    /// Its steps run in `.then`.
+    BeforeReads,
+    /// The same, but they use the `Reads` of the handler or the route.
+    WithOuterReads,
+    /// Its steps run first, and `.then` returns their effects.
+    AfterReads,
+    /// Its steps run first, and it has no effects.
+    WithoutThen,
 }
 
 /// An effect on the event's account alone. It is also the type of the event.
@@ -78,6 +92,10 @@ pub(super) enum Place {
     AllLines,
     /// The item that makes the handlers of an account's lines take turns.
     Parent,
+    /// The same in the table of the lines.
+    Head,
+    /// So many items that never exist.
+    Settings(u64),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -95,6 +113,9 @@ pub(super) enum Method {
     Get,
     /// Lists all lines through an index.
     Index,
+    Scan,
+    /// Lists all lines through a table without `guarded_by`.
+    WithoutParent,
     /// `Outbox::get_item`.
     Outbox,
     /// A `Reads` from the function's state.
@@ -109,6 +130,7 @@ pub(super) enum Shape {
     Row,
     Numbers,
     Status,
+    Plain,
     Map,
     Flat,
 }
@@ -149,10 +171,12 @@ pub(super) struct Branch(pub(super) Write, pub(super) Notice);
 
 #[derive(Debug, Clone)]
 pub(super) enum Write {
-    /// Changes these fields of the struct, and puts it.
+    /// Changes these fields, and puts a [`Row`], whichever type was read.
     Put(Vec<Field>),
-    /// The same with a type that writes a set as a list.
-    PutPlain(Vec<Field>),
+    /// The same with the struct that was read.
+    PutRead(Vec<Field>),
+    /// The same as `Put`, with `Table::replace`.
+    Replace(Vec<Field>),
     /// Adds an attribute to the map or the flattened struct that was read, and puts it.
     PutBack,
     Edit(Vec<(Field, Edit)>),
@@ -185,7 +209,7 @@ pub(super) enum Notice {
 }
 
 /// A part of what a handler returns.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) enum Effect {
     Write { key: Key, action: Action, conditions: Vec<Condition>, on_false: OnFalse, is_sdk: bool },
     Emit(Note),
@@ -193,16 +217,18 @@ pub(super) enum Effect {
     Cancel { name: String, about: String },
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) enum Action {
-    Put(Box<Row>),
-    PutMap(Attributes),
+    /// Has the type of the item, and how the handler has read it as the same struct, if it has.
+    Put(Attributes, Shape, Option<Method>),
+    /// Has a [`Row`].
+    Replace(Attributes),
     Update(Vec<(String, Change)>),
     Delete,
     Check,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) enum Change {
     Set(Value),
     AddCents(i64),
@@ -232,7 +258,7 @@ impl Place {
 
 impl Method {
     pub(super) fn guards(self) -> bool {
-        matches!(self, Self::GetItem | Self::Prefix | Self::Get)
+        matches!(self, Self::GetItem | Self::Prefix | Self::Get | Self::Scan | Self::WithoutParent)
     }
 }
 
@@ -240,16 +266,42 @@ impl Shape {
     pub(super) fn sees_all(self) -> bool {
         matches!(self, Self::Map | Self::Flat)
     }
+
+    /// Returns the fields that a handler can change.
+    pub(super) fn fields(self) -> Vec<Field> {
+        match self {
+            Self::Row | Self::Map | Self::Flat => Field::all(),
+            Self::Numbers => Field::NUMBERS.into(),
+            Self::Status => Field::STATUS.into(),
+            Self::Plain => Field::PLAIN.into(),
+        }
+    }
+
+    /// Returns what this type writes after it has read an item.
+    pub(super) fn round_trip(self, item: &Attributes) -> Attributes {
+        match self {
+            Self::Row | Self::Map | Self::Flat => convert(&parse::<Row>(item)),
+            Self::Numbers => convert(&parse::<Numbers>(item)),
+            Self::Status => convert(&parse::<Status>(item)),
+            Self::Plain => convert(&parse::<Plain>(item)),
+        }
+    }
 }
 
 impl Step {
+    /// Returns whether one of its two writes is of this kind.
+    pub(super) fn has(&self, is_kind: impl Fn(&Write) -> bool) -> bool {
+        is_kind(&self.then.0) || is_kind(&self.otherwise.0)
+    }
+
+    pub(super) fn writes(&self) -> bool {
+        self.has(|write| !matches!(write, Write::Check | Write::Nothing | Write::Refuse))
+    }
+
     pub(super) fn can_refuse(&self) -> bool {
-        [&self.then, &self.otherwise].iter().any(|Branch(write, _)| match write {
-            Write::Refuse => true,
+        self.has(|write| match write {
             Write::Edit(edits) => self.read.is_none() && edits.iter().any(|(_, edit)| *edit == Edit::Take),
-            Write::Put(_) | Write::PutPlain(_) | Write::PutBack | Write::Delete | Write::Check | Write::Nothing => {
-                false
-            }
+            other => matches!(other, Write::Refuse),
         })
     }
 }
@@ -269,6 +321,7 @@ pub(super) async fn handle<T: Tables>(
             Some(Read { method, shape: Shape::Row }) => tables.read(&keys, method).await?,
             Some(Read { method, shape: Shape::Numbers }) => as_rows::<Numbers>(tables.read(&keys, method).await?),
             Some(Read { method, shape: Shape::Status }) => as_rows::<Status>(tables.read(&keys, method).await?),
+            Some(Read { method, shape: Shape::Plain }) => as_rows::<Plain>(tables.read(&keys, method).await?),
             Some(Read { method, shape: Shape::Map }) => as_rows::<Attributes>(tables.read(&keys, method).await?),
             Some(Read { method, shape: Shape::Flat }) => as_rows::<Flat>(tables.read(&keys, method).await?),
         };
@@ -279,7 +332,7 @@ pub(super) async fn handle<T: Tables>(
             return Ok(None);
         }
     }
-    Ok(Some(run.effects))
+    Ok(Some(if task.call == Some(Call::WithoutThen) { Vec::new() } else { run.effects }))
 }
 
 fn as_rows<T: Serialize>(items: Vec<Option<T>>) -> Vec<Option<Row>> {
@@ -303,6 +356,8 @@ impl Run {
             }
             Place::Total => vec![Key::Total],
             Place::Parent => vec![Key::Parent(account)],
+            Place::Head => vec![Key::Head(account)],
+            Place::Settings(count) => (0..count).map(Key::Setting).collect(),
             Place::Line => vec![Key::Line(account, number % LINES_OF_ACCOUNT)],
             Place::AllLines => (0..LINES_OF_ACCOUNT).map(|line| Key::Line(account, line)).collect(),
         }
@@ -323,9 +378,13 @@ impl Run {
         let values: Vec<Value> = step.looks_at.iter().map(|field| row.value(*field)).collect();
         let note = Note { about: key.partition(), event: self.task.number, saw: json!([exists, values]).to_string() };
         let action = match write {
-            Write::Put(fields) => Some(Action::Put(Box::new(self.changed(row, fields).with_key(key)))),
-            Write::PutPlain(fields) => Some(Action::PutMap(convert(&self.changed(row, fields).with_key(key)))),
-            Write::PutBack => Some(Action::PutMap(row.with_member(key, self.task.number))),
+            Write::Put(fields) => Some(self.put(step, Shape::Row, row.with_key(key), fields)),
+            Write::PutRead(fields) => {
+                let shape = step.read.map(|read| read.shape).filter(|shape| !shape.sees_all());
+                Some(self.put(step, shape.unwrap_or(Shape::Row), row.with_key(key), fields))
+            }
+            Write::Replace(fields) => Some(Action::Replace(convert(&self.changed(row, fields).with_key(key)))),
+            Write::PutBack => Some(Action::Put(row.with_member(key, self.task.number), Shape::Map, None)),
             Write::Edit(edits) => {
                 let change = |(field, edit): &(Field, Edit)| {
                     (field.attribute(self.task.number), self.change(step, &row, *field, *edit))
@@ -352,6 +411,14 @@ impl Run {
         });
         self.carried = (self.carried + sum).rem_euclid(3);
         true
+    }
+
+    fn put(&self, step: &Step, shape: Shape, row: Row, fields: &[Field]) -> Action {
+        // A type that writes a list creates no tags, so a list is always a set that was lost.
+        let can_change = |field: &Field| (shape, *field) != (Shape::Plain, Field::Tags) || row.measure(Field::Tags) > 0;
+        let fields = Vec::from_iter(fields.iter().copied().filter(can_change));
+        let method = step.read.filter(|read| read.shape == shape && !step.is_sdk).map(|read| read.method);
+        Action::Put(shape.round_trip(&self.changed(row, &fields).attributes()), shape, method)
     }
 
     fn changed(&self, mut row: Row, fields: &[Field]) -> Row {

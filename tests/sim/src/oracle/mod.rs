@@ -1,21 +1,21 @@
-//! Checks that handlers have the result of a plain loop, or that the library reports their mistake.
+//! Checks that each event has the result of a plain loop, or is stopped for a mistake of its handler.
 //!
 //! A [`Case`] has generated handlers and their messages. They run twice: through the library, on several instances with
 //! faults, and then in a plain loop over a `HashMap`, in the order of the inbox rows. Both must leave the same items,
-//! events and timers, unless a handler makes a mistake that can change them and the library has reported it.
+//! events and timers. The loop skips the events that were stopped, so these must have written nothing.
 //! The loop must also refuse each event that the library refuses, and a batch must end after few transactions.
 //!
 //! | Module | Has |
 //! |---|---|
 //! | `row` | the structs that handlers read and write |
 //! | `handler` | the handlers as data, and the code that runs them in both places |
-//! | `case`, `draw`, `draw_checked`, `draw_conditions` | what happens in a run, and how a seed decides it |
+//! | `case`, `samples`, `draw`, `draw_checked`, `draw_conditions` | what happens in a run, and how a seed decides it |
 //! | `function`, `router` | the consumer and the route, which are the only parts that use the library |
 //! | `observed` | what its invocations have done |
 //! | `plain_loop` | the `HashMap` |
 //! | `compare` | the differences |
 //! | `refusals` | whether a refusal had to be, and whether a batch ends |
-//! | `verdict` | the mistakes of the handlers, and what the differences and the reports mean |
+//! | `mistakes` | whether a stop or a warning had to be |
 
 mod case;
 mod compare;
@@ -24,13 +24,15 @@ mod draw_checked;
 mod draw_conditions;
 mod function;
 mod handler;
+mod mistakes;
 mod observed;
 mod plain_loop;
 mod refusals;
 mod router;
 mod row;
-mod verdict;
+mod samples;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -45,7 +47,6 @@ use self::compare::Findings;
 pub(crate) use self::function::Process;
 pub(crate) use self::observed::Observed;
 use self::row::{FILLER, INDEX, LINES, to_item};
-pub use self::verdict::Outcome;
 use crate::lambda;
 use crate::run::in_virtual_time;
 use crate::topology::Subscriber;
@@ -55,25 +56,53 @@ use crate::world::{World, lock};
 const SUBSCRIBER: Subscriber = Subscriber::Statement;
 /// How long the queue can take to drain after the last fault, in seconds.
 const MAX_RECOVERY: u64 = 2 * 3600;
-/// How much longer that can take for each event with a false condition, because its FIFO group waits for its retry.
+/// How much longer that can take for each event with a stop or a false condition, because its FIFO group waits for its retry.
 const MAX_RETRY_DELAY: u64 = 15 * 60;
 /// Longer than the request of a process that has crashed can be under way.
 const LATE_REQUESTS: Duration = Duration::from_secs(10);
 /// How long smaller cases are tried.
 const MAX_SHRINKING: Duration = Duration::from_secs(20);
 
+/// How a run compares with the plain loop. All but the first are defects of the library.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    /// It equals the loop.
+    Serial,
+    /// It differs.
+    NotSerial,
+    /// The library has stopped or warned correct code.
+    FalseReport,
+}
+
+impl Outcome {
+    /// All outcomes.
+    pub const ALL: [Self; 3] = [Self::Serial, Self::NotSerial, Self::FalseReport];
+
+    /// Returns the name in the result of the simulation.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Serial => "serial_runs",
+            Self::NotSerial => "not_serial",
+            Self::FalseReport => "false_reports",
+        }
+    }
+}
+
 /// The result of a [`Case`].
 #[derive(Debug)]
 pub struct Comparison {
     /// Events that the library has committed.
     pub applied: usize,
+    /// Events that it has stopped.
+    pub stopped: usize,
     /// Events that their handlers have emitted.
     pub emitted: usize,
     /// Transactions that were sent, including those that failed.
     pub transactions: u64,
     /// A hash of everything that happened.
     pub trace: u64,
-    /// What the plain loop does differently.
+    /// What the plain loop does differently, and the false reports.
     pub differences: Vec<String>,
     /// How often the run has met a known limit of the library, which is no difference.
     pub known_limits: usize,
@@ -101,15 +130,22 @@ impl Case {
             self.items.iter().for_each(|(key, item)| world.tables.put_item(key.table(), to_item(item)));
             // One write takes most of a second's units from a full item, so no attempt would get as far as its refusal.
             lock(&world.write_units).never_throttles = self.items.values().any(|item| item.contains_key(FILLER));
+            world.mistakes.allow(&self.allowed.join(","));
             let world = Arc::new(world);
             self.deliver(&world).await;
-            let Findings { mut differences, known_limits } = compare::findings(self, &world);
-            let reports = world.mistakes.names();
-            let has_lost_set = compare::has_lost_set(&world);
-            let outcome = verdict::judge(self, !differences.is_empty(), has_lost_set, &reports);
-            differences.extend(has_lost_set.then(|| "a set has become a list".to_owned()));
+
+            let (observed, reports) = (std::mem::take(&mut *lock(&world.observed)), world.mistakes.names());
+            let Findings { mut differences, known_limits } = compare::findings(self, &world, &observed);
+            let false_reports = mistakes::false_reports(self, &observed, &reports);
+            let outcome = match (differences.is_empty(), false_reports.is_empty()) {
+                (false, _) => Outcome::NotSerial,
+                (true, false) => Outcome::FalseReport,
+                (true, true) => Outcome::Serial,
+            };
+            differences.extend(false_reports);
             Comparison {
-                applied: world.tables.items("inbox").len(),
+                applied: world.tables.items("inbox").into_iter().filter(compare::is_commit).count(),
+                stopped: BTreeSet::from_iter(observed.stops().map(|(event, _)| event)).len(),
                 emitted: world.tables.items("outbox").len(),
                 transactions: world.transactions_sent.load(Ordering::Relaxed),
                 trace: world.journal.trace(),

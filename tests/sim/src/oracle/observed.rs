@@ -1,5 +1,7 @@
 //! What the invocations have done, as far as the tables do not show it.
 
+use std::collections::BTreeSet;
+
 use super::row::Item;
 
 #[derive(Debug, Default)]
@@ -7,6 +9,8 @@ pub(crate) struct Observed {
     pub(super) invocations: Vec<Invocation>,
     /// The inbox rows that were sent without any other action.
     pub(super) lone_rows: Vec<Item>,
+    /// The event and the idempotency key of each call that was sent.
+    pub(super) calls: BTreeSet<(u64, String)>,
 }
 
 /// Times are milliseconds since the start.
@@ -20,13 +24,22 @@ pub(super) struct Invocation {
     pub(super) transactions: usize,
     /// The events that are retried because of a false condition or an invalid action, with their errors.
     pub(super) refused: Vec<(u64, String)>,
+    /// The events that are stopped, each with the name of a mistake.
+    pub(super) stops: Vec<(u64, String)>,
+    /// The events whose inbox rows it has committed.
+    pub(super) committed: Vec<u64>,
     pub(super) ended_at: u64,
 }
 
 impl Observed {
-    /// Returns the events that have been retried because of their own writes.
+    /// Returns the events that have been stopped, or retried because of their own writes.
     pub(super) fn refused(&self) -> impl Iterator<Item = u64> {
-        self.invocations.iter().flat_map(|invocation| &invocation.refused).map(|(event, _)| *event)
+        let refused = self.invocations.iter().flat_map(|invocation| &invocation.refused);
+        refused.chain(self.stops()).map(|(event, _)| *event)
+    }
+
+    pub(super) fn stops(&self) -> impl Iterator<Item = &(u64, String)> {
+        self.invocations.iter().flat_map(|invocation| &invocation.stops)
     }
 
     pub(super) fn was_refused(&self, event: u64) -> bool {
@@ -45,6 +58,20 @@ impl Observed {
 }
 
 impl Invocation {
+    /// Notes the mistakes that the error of an event names, and returns whether it is a stop.
+    pub(super) fn note_stop(&mut self, event: u64, error: &str) -> bool {
+        let Some((_, mistakes)) = error.split_once("stopped by") else { return false };
+        let names = mistakes.split(" mistake ").filter_map(|text| text.split(' ').next()?.strip_suffix(':'));
+        self.stops.extend(names.map(|name| (event, name.to_owned())));
+        true
+    }
+
+    /// Returns an event that it has both stopped and committed, although it has no copy of it.
+    pub(super) fn committed_stop(&self) -> Option<u64> {
+        let mut stopped = self.stops.iter().map(|(event, _)| *event);
+        stopped.find(|event| self.committed.contains(event) && self.deliveries(*event) <= 1)
+    }
+
     fn deliveries(&self, event: u64) -> usize {
         self.events.iter().filter(|delivered| **delivered == event).count()
     }

@@ -11,8 +11,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::case::Case;
-use super::handler::{self, Action, Change, Condition, Effect, Method, Note, OnFalse, Single, Tables, Task};
-use super::row::{Attributes, FILLER, Field, Key, VERSION, cents, convert, number};
+use super::handler::{self, Action, Change, Condition, Effect, Method, Note, OnFalse, Shape, Single, Tables, Task};
+use super::row::{Attributes, FILLER, Field, Key, VERSION, cents, number, parse};
 
 pub(super) struct PlainLoop<'a> {
     case: &'a Case,
@@ -144,8 +144,10 @@ impl<'a> PlainLoop<'a> {
         let item = match action {
             Action::Check => return,
             Action::Delete => None,
-            Action::Put(row) => Some(convert(&row)),
-            Action::PutMap(item) => Some(item),
+            Action::Put(item, shape, Some(method)) if self.case.remembers(method) => {
+                Some(with_changes(self.item(key).cloned().unwrap_or_default(), shape, item))
+            }
+            Action::Put(item, ..) | Action::Replace(item) => Some(item),
             // A removal does not create a missing item.
             Action::Update(changes)
                 if self.item(key).is_none() && changes.iter().all(|(_, change)| matches!(change, Change::Remove)) =>
@@ -185,6 +187,20 @@ fn holds(condition: Condition, item: Option<&Attributes>) -> bool {
     }
 }
 
+/// Returns an item after a put of the struct that was read from it.
+fn with_changes(mut item: Attributes, shape: Shape, put: Attributes) -> Attributes {
+    let read = shape.round_trip(&item);
+    for omitted in shape.fields().into_iter().map(Field::name).filter(|name| !put.contains_key(name)) {
+        item.remove(&omitted);
+    }
+    for (name, value) in put {
+        if !item.contains_key(&name) || read.get(&name) != Some(&value) {
+            item.insert(name, value);
+        }
+    }
+    item
+}
+
 fn updated(mut item: Attributes, changes: Vec<(String, Change)>) -> Attributes {
     for (name, change) in changes {
         let plus = |cents: i64| Value::from((stored_cents(Some(&item), &name) + cents) as f64 / 100.0);
@@ -219,7 +235,7 @@ impl Tables for HashMap<Key, Attributes> {
         keys: &[Key],
         _: Method,
     ) -> Result<Vec<Option<T>>, Infallible> {
-        Ok(keys.iter().map(|key| self.get(key).map(convert)).collect())
+        Ok(keys.iter().map(|key| self.get(key).map(parse)).collect())
     }
 
     async fn pause(&self, _: Duration) {}

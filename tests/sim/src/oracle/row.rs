@@ -15,10 +15,13 @@ pub(super) const LINES: &str = "lines";
 pub(super) const TABLES: [&str; 3] = [ACCOUNTS, TOTALS, LINES];
 /// The name and the keys of an index of the lines, which has no lag.
 pub(super) const INDEX: (&str, [&str; 2]) = ("by_account", ["pk", "sk"]);
-/// Every account has these lines from the start.
+/// An account can have so many lines.
 pub(super) const LINES_OF_ACCOUNT: u64 = 2;
+/// The sort key of [`Key::Head`].
+pub(super) const HEAD: &str = "head";
 
-/// An attribute that no handler changes. It has more digits than the `f64` of its field, so a guard needs the stored value.
+/// An attribute that no handler changes. It has more digits than the `f64` of its field, so a guard needs the stored value. The loop
+/// has these digits as text, until a write rounds them.
 pub(super) const RATE: (&str, &str) = ("rate", "0.123456789012345678901234567891");
 
 /// The attribute that is a string set.
@@ -46,6 +49,10 @@ pub(super) enum Key {
     Line(u64, u64),
     /// An item that changes with the lines of this account.
     Parent(u64),
+    /// The same in the table of the lines.
+    Head(u64),
+    /// One of many items that never exist.
+    Setting(u64),
 }
 
 /// A whole item.
@@ -73,6 +80,9 @@ pub(super) struct Row {
     tags: BTreeSet<String>,
     is_paid: bool,
     is_packed: bool,
+    /// Only [`Plain`] has this field.
+    #[serde(skip)]
+    fee: Option<Decimal>,
     /// What the handler's own type has read.
     #[serde(skip)]
     as_read: Attributes,
@@ -83,10 +93,15 @@ pub(super) struct Row {
 #[serde(default)]
 pub(super) struct Numbers {
     #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pk: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     sk: Option<String>,
     count: i64,
     stock: i64,
     balance: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
     rate: Option<f64>,
 }
 
@@ -95,12 +110,35 @@ pub(super) struct Numbers {
 #[serde(default)]
 pub(super) struct Status {
     #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pk: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     sk: Option<String>,
     owner: Option<String>,
     seen_at: Option<Timestamp>,
     events: Vec<u64>,
     is_paid: bool,
     is_packed: bool,
+}
+
+/// A part of an item whose types are not the stored ones: it writes the set as a list, and the number `fee` as text.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Plain {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pk: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sk: Option<String>,
+    count: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<String>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    tags: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fee: Option<Decimal>,
 }
 
 /// A struct that keeps the attributes that it does not know.
@@ -112,9 +150,9 @@ pub(super) struct Flat {
     rest: Attributes,
 }
 
-/// Cents that are written as a string such as `"12.50"`, as decimal types are.
+/// Cents that are written as a string such as `"12.50"`, as decimal types are. Like those, it also reads a number.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-#[serde(into = "String", from = "String")]
+#[serde(into = "String", from = "Value")]
 pub(super) struct Decimal(pub(super) i64);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -132,6 +170,10 @@ pub(super) enum Field {
     Tags,
     IsPaid,
     IsPacked,
+    /// A decimal that is stored as a number.
+    Fee,
+    /// The number in a parent that `guarded_by` names. No struct has it.
+    Changes,
     /// The attributes of which each event adds its own. Only a map or a flattened struct sees them.
     Members,
     /// A number with a very long name, so that an addition can make its item too large.
@@ -142,24 +184,27 @@ impl Key {
     pub(super) fn table(self) -> &'static str {
         match self {
             Self::Account(_) => ACCOUNTS,
-            Self::Total | Self::Parent(_) => TOTALS,
-            Self::Line(..) => LINES,
+            Self::Total | Self::Parent(_) | Self::Setting(_) => TOTALS,
+            Self::Line(..) | Self::Head(_) => LINES,
         }
     }
 
     /// Returns the value of the partition key.
     pub(super) fn partition(self) -> String {
         match self {
-            Self::Account(account) | Self::Line(account, _) => format!("a{account}"),
+            Self::Account(account) | Self::Line(account, _) | Self::Parent(account) | Self::Head(account) => {
+                format!("a{account}")
+            }
             Self::Total => "total".to_owned(),
-            Self::Parent(account) => format!("parent-{account}"),
+            Self::Setting(number) => format!("setting-{number}"),
         }
     }
 
     pub(super) fn attributes(self) -> Attributes {
         convert(&match self {
             Self::Line(_, line) => json!({ "pk": self.partition(), "sk": format!("line-{line}") }),
-            Self::Account(_) | Self::Total | Self::Parent(_) => json!({ "id": self.partition() }),
+            Self::Head(_) => json!({ "pk": self.partition(), "sk": HEAD }),
+            Self::Account(_) | Self::Total | Self::Parent(_) | Self::Setting(_) => json!({ "id": self.partition() }),
         })
     }
 }
@@ -167,6 +212,7 @@ impl Key {
 impl Field {
     pub(super) const NUMBERS: [Self; 3] = [Self::Count, Self::Stock, Self::Balance];
     pub(super) const STATUS: [Self; 5] = [Self::Owner, Self::SeenAt, Self::Events, Self::IsPaid, Self::IsPacked];
+    pub(super) const PLAIN: [Self; 4] = [Self::Count, Self::Owner, Self::Tags, Self::Fee];
 
     /// Returns the fields of [`Row`].
     pub(super) fn all() -> Vec<Self> {
@@ -191,7 +237,12 @@ impl Row {
     /// Converts what a handler has read into a type of its own.
     pub(super) fn of(read: &impl Serialize) -> Self {
         let as_read: Attributes = convert(read);
-        Self { as_read: as_read.clone(), ..convert(&as_read) }
+        Self { fee: as_read.get(&Field::Fee.name()).map(convert), as_read: as_read.clone(), ..convert(&as_read) }
+    }
+
+    /// Returns the fields of all structs.
+    pub(super) fn attributes(&self) -> Attributes {
+        convert::<Attributes>(self).into_iter().chain(self.fee.map(|fee| (Field::Fee.name(), json!(fee)))).collect()
     }
 
     /// Returns the item as it was read, with the attribute of one more event.
@@ -221,7 +272,8 @@ impl Row {
             Field::Events => json!(self.events),
             Field::Tally => json!(self.tally),
             Field::Tags => json!(self.tags),
-            Field::Members | Field::Large => json!(self.measure(field)),
+            Field::Fee => json!(self.fee),
+            Field::Changes | Field::Members | Field::Large => json!(self.measure(field)),
             Field::IsPaid => json!(self.is_paid),
             Field::IsPacked => json!(self.is_packed),
         }
@@ -241,7 +293,8 @@ impl Row {
             Field::Tally => self.tally.values().sum(),
             Field::Tags => self.tags.iter().flat_map(|tag| tag.bytes()).map(i64::from).sum(),
             Field::Members => self.as_read.keys().filter(|name| name.starts_with(MEMBER)).count() as i64,
-            Field::Large => 0,
+            Field::Fee => self.fee.map_or(0, |fee| fee.0),
+            Field::Changes | Field::Large => 0,
             Field::IsPaid => self.is_paid.into(),
             Field::IsPacked => self.is_packed.into(),
         }
@@ -275,7 +328,8 @@ impl Row {
                 }
                 self.tags.insert(format!("tag {}", event % 5));
             }
-            Field::Members | Field::Large => {}
+            Field::Fee => self.fee.iter_mut().for_each(|fee| fee.0 += amount),
+            Field::Changes | Field::Members | Field::Large => {}
             Field::IsPaid => self.is_paid = is_odd,
             Field::IsPacked => self.is_packed = is_odd,
         }
@@ -288,9 +342,9 @@ impl From<Decimal> for String {
     }
 }
 
-impl From<String> for Decimal {
-    fn from(text: String) -> Self {
-        Self(cents(text.parse().unwrap()))
+impl From<Value> for Decimal {
+    fn from(value: Value) -> Self {
+        Self(cents(value.as_f64().unwrap_or_else(|| value.as_str().unwrap().parse().unwrap())))
     }
 }
 
@@ -301,6 +355,13 @@ pub(super) fn cents(number: f64) -> i64 {
 /// Reads a value as another type.
 pub(super) fn convert<T: DeserializeOwned>(value: &impl Serialize) -> T {
     serde_json::from_value(json!(value)).unwrap()
+}
+
+/// Reads an item of the loop as a handler's type.
+pub(super) fn parse<T: DeserializeOwned>(item: &Attributes) -> T {
+    let mut item = item.clone();
+    item.entry(RATE.0).and_modify(|rate| *rate = json!(RATE.1.parse::<f64>().unwrap()));
+    serde_json::from_value(item.into()).unwrap()
 }
 
 /// Returns the only form of a number, so that 3 equals 3.0.
@@ -336,6 +397,7 @@ fn from_attribute(value: &AttributeValue) -> Value {
         AttributeValue::Null(_) => Value::Null,
         AttributeValue::Bool(value) => json!(value),
         AttributeValue::B(_filler) => json!(true),
+        AttributeValue::N(text) if text == RATE.1 => json!(text),
         AttributeValue::N(text) => number(text.parse().unwrap()),
         AttributeValue::S(text) => json!(text),
         AttributeValue::Ss(texts) => json!(BTreeSet::from_iter(texts)),

@@ -37,7 +37,7 @@ pub(crate) const TABLE: &str = "shop";
 /// The timers of one chain. A tick has the number of those after it in `cents`.
 const TICKS: u64 = 3;
 const TICK: Duration = Duration::from_secs(20);
-/// After this time, a sale turns `checked` on or off, so that restores cross such deployments.
+/// After this time, a sale adds or removes `unchecked`, so that restores cross such deployments.
 const CHECKED_MILLIS: u64 = 150_000;
 
 /// What else happens to the stock of an account.
@@ -122,7 +122,7 @@ async fn sell(event: Message<BalanceMoved>, reads: Reads, app: App) -> Result<Ef
     let (fact, stock) = (&event.0, stock_id(&event.0.account));
     let is_checked = (app.world.now() / CHECKED_MILLIS).is_multiple_of(2);
     let Row { n } =
-        reads.get_item(&if is_checked { table().checked() } else { table() }, &stock).await?.unwrap_or_default();
+        reads.get_item(&if is_checked { table() } else { table().unchecked() }, &stock).await?.unwrap_or_default();
     if n < 1 {
         let effects = if Stock::of(&fact.account) == Stock::RecordsRefusals { count(&event) } else { Effects::new() };
         return Ok(effects.emit(SoldOut(own(fact))));

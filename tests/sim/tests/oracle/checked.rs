@@ -1,4 +1,4 @@
-//! A serial order explains the commits of checked tables, and not those of the same handlers without `checked`.
+//! With the default settings, a serial order explains all commits, and only a mistake is stopped. Each mutant breaks that.
 
 use oncebox_sim::{Capacity, Case, Outcome};
 
@@ -14,9 +14,24 @@ fn seeds() -> std::ops::RangeInclusive<u64> {
 #[track_caller]
 fn needs_checks(vary: impl Fn(Case) -> Case) {
     let cases = Vec::from_iter(seeds().map(|seed| vary(Case::draw_checked(seed))));
-    let applied: usize = cases.iter().map(|case| serial(case).applied).sum();
-    assert!(applied >= 10 * cases.len(), "{applied}");
-    assert!(cases.into_iter().any(|case| case.without_checks().run().outcome == Outcome::NotSerial));
+    let results = Vec::from_iter(cases.iter().map(serial));
+    assert!(results.iter().all(|result| result.applied >= 10 && result.stopped == 0), "{results:?}");
+    let stopped: usize = seeds().map(|seed| serial(&vary(Case::draw_mistakes(seed))).stopped).sum();
+    assert!(stopped > 0);
+
+    assert_caught("no checks", |seed| vary(Case::draw_checked(seed)).without_checks());
+}
+
+#[track_caller]
+fn assert_caught(name: &str, mutant: impl Fn(u64) -> Case) {
+    assert!((1..=40).any(|seed| mutant(seed).run().outcome == Outcome::NotSerial), "{name}");
+}
+
+#[test]
+fn the_generated_handlers_need_stops_the_checks_of_parents_and_puts_of_only_the_changes() {
+    assert_caught("no stops", |seed| Case::draw_mistakes(seed).without_stops());
+    assert_caught("no checks of parents", |seed| Case::draw_checked(seed).without_parent_checks());
+    assert_caught("whole puts", |seed| Case::draw_checked(seed).with_whole_puts());
 }
 
 #[test]
@@ -61,6 +76,17 @@ fn a_floor_does_not_replace_the_guard_of_its_number() {
         for case in [case.clone(), case.clone().folding(), case.as_requests()] {
             assert_eq!(serial(&case).emitted, 20);
             assert_eq!(case.without_checks().run().outcome, Outcome::NotSerial, "{capacity:?}");
+        }
+    }
+}
+
+#[test]
+fn a_list_needs_the_check_of_its_parent() {
+    for is_one_table in [false, true] {
+        let case = Case::watched_list(20, INSTANCES, is_one_table);
+        for case in [case.clone(), case.clone().folding(), case.as_requests()] {
+            assert_eq!(serial(&case).applied, 20);
+            assert_eq!(case.without_parent_checks().run().outcome, Outcome::NotSerial, "one table: {is_one_table}");
         }
     }
 }

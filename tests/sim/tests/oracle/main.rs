@@ -2,6 +2,7 @@
 
 mod careless;
 mod checked;
+mod stops;
 
 use oncebox_sim::{Capacity, Case, Comparison, Outcome};
 
@@ -22,22 +23,14 @@ fn serial(case: &Case) -> Comparison {
     comparison
 }
 
-/// Also accepts a mistake of the handlers that the library reports.
-#[track_caller]
-fn passes(case: &Case) -> Comparison {
-    let comparison = case.run();
-    if comparison.outcome.is_failure() {
-        let smallest = case.shrink();
-        panic!("{smallest}\n{}", smallest.run());
-    }
-    comparison
-}
-
 /// Checks how many events are applied and emitted, and what the oracle says about the same handlers without guards.
 #[track_caller]
 fn needs_guards(case: impl Fn(Capacity) -> Case, counts: (usize, usize), difference: &str) {
     for capacity in CAPACITIES {
-        for case in [case(capacity), case(capacity).folding()] {
+        for case in [case(capacity), case(capacity).folding()]
+            .into_iter()
+            .flat_map(|case| [case.clone(), case.without_checks()])
+        {
             let comparison = serial(&case);
             assert_eq!((comparison.applied, comparison.emitted), counts, "{case}");
         }
@@ -77,35 +70,41 @@ fn generated_handlers_run_as_if_one_at_a_time() {
 
 #[test]
 fn generated_conditions_refuse_only_what_the_loop_refuses_and_end_every_batch() {
-    let applied: usize = (1..=20).map(|seed| passes(&Case::draw_conditions(seed)).applied).sum();
+    let applied: usize = (1..=20).map(|seed| serial(&Case::draw_conditions(seed)).applied).sum();
     assert!(applied > 500, "{applied}");
+}
+
+#[test]
+fn generated_conditions_do_the_same_with_the_default_settings() {
+    let applied: usize = (21..=30).map(|seed| serial(&Case::draw_conditions(seed).with_defaults()).applied).sum();
+    assert!(applied > 200, "{applied}");
 }
 
 /// Version 0.1.13 fails these with an endless batch, an addition that counts as invalid, and a refusal on an outdated copy.
 #[test]
 fn the_conditions_of_rare_seeds_pass() {
     for seed in [87, 559, 1667] {
-        passes(&Case::draw_conditions(seed));
+        serial(&Case::draw_conditions(seed));
     }
 }
 
 /// An event adds to a string beside a false floor, in a net write that another member's floor cancels.
 #[test]
 fn an_invalid_addition_outranks_a_false_floor_although_dynamodb_has_not_tried_it() {
-    passes(&Case::draw_conditions(9812));
+    serial(&Case::draw_conditions(9812));
 }
 
 /// An event has two false conditions. The one with `Rerun` was true in a cancelled net write, whose copy is gone.
 #[test]
 fn a_condition_that_held_only_after_another_members_write_is_tested_again() {
-    passes(&Case::draw_conditions(17062));
+    serial(&Case::draw_conditions(17062));
 }
 
 #[test]
 fn a_handler_checks_only_the_rows_that_its_list_has() {
     for seed in [800_365, 800_724, 2_626_603_338] {
         serial(&Case::draw(seed));
-        passes(&Case::draw_careless(seed));
+        serial(&Case::draw_careless(seed));
     }
 }
 

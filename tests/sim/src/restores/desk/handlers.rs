@@ -111,9 +111,19 @@ pub(super) fn consumer(desk: &Arc<Desk>, database: &Database, name: &str) -> Con
     .unwrap()
 }
 
-async fn count(reads: &Reads, id: &str) -> Result<i64, HandlerError> {
-    let item: Option<serde_json::Value> = reads.get_item(&Table::new(TABLE, ["id"]), id).await?;
-    Ok(item.and_then(|item| item["n"].as_i64()).unwrap_or_default())
+/// Reads a number with a check for every second order, and otherwise unchecked and without a list of fields.
+async fn count(reads: &Reads, order: u64, id: &str) -> Result<i64, HandlerError> {
+    #[derive(Deserialize)]
+    struct Count {
+        n: i64,
+    }
+    let table = Table::new(TABLE, ["id"]);
+    let count = if order.is_multiple_of(2) {
+        reads.get_item::<Count>(&table, id).await?.map(|count| count.n)
+    } else {
+        reads.get_item::<serde_json::Value>(&table.unchecked(), id).await?.and_then(|item| item["n"].as_i64())
+    };
+    Ok(count.unwrap_or_default())
 }
 
 async fn handle(desk: Arc<Desk>, step: Message<Step>, reads: Reads) -> Result<Effects, HandlerError> {
@@ -138,12 +148,14 @@ async fn handle(desk: Arc<Desk>, step: Message<Step>, reads: Reads) -> Result<Ef
         }
         "Paid" => effects.apply(write.set("status", "paid")),
         "Filled" => effects.apply(shelf.add("n", number)),
-        "Took" => {
-            effects.apply(shelf.subtract("n", 1)).emit(Step::new(&step.order, "Left", count(&reads, "shelf").await?))
-        }
-        "Copied" => effects.apply(write.set(UNTOLD, count(&reads, "shelf").await?)),
+        "Took" => effects.apply(shelf.subtract("n", 1)).emit(Step::new(
+            &step.order,
+            "Left",
+            count(&reads, number, "shelf").await?,
+        )),
+        "Copied" => effects.apply(write.set(UNTOLD, count(&reads, number, "shelf").await?)),
         "Numbered" => {
-            let next = count(&reads, "tickets").await? + 1;
+            let next = count(&reads, number, "tickets").await? + 1;
             effects.apply(tickets.set("n", next)).apply(write.set("ticket", next)).emit(Step::new(
                 &step.order,
                 "Ticket",
