@@ -81,8 +81,7 @@ impl Queue {
         let mut state = lock(&self.state);
         let is_fifo = self.is_fifo;
         if is_fifo {
-            state.deduplication.retain(|_, used_at| sent_at < *used_at + DEDUPLICATION);
-            if state.deduplication.contains_key(deduplication_id) {
+            if state.deduplication.get(deduplication_id).is_some_and(|used_at| sent_at < used_at + DEDUPLICATION) {
                 return;
             }
             state.deduplication.insert(deduplication_id.to_owned(), sent_at);

@@ -24,6 +24,8 @@ const SUBSCRIBER: Subscriber = Subscriber::Statement;
 const BUSY: &str = "busy";
 /// How long the queue can take to drain, in milliseconds.
 const PATIENCE: u64 = 12 * 3_600_000;
+/// Among how many groups the messages of a FIFO queue take turns.
+const FIFO_GROUPS: u64 = 100;
 /// About how many of the SDK's transfers commit in a second, for each account.
 const SDK_TRANSFERS_PER_ACCOUNT: u64 = 25;
 
@@ -43,6 +45,7 @@ struct Load {
     ends_early: bool,
     /// How many events each message has.
     per_message: u64,
+    is_fifo: bool,
 }
 
 #[derive(Debug)]
@@ -79,6 +82,15 @@ pub(super) async fn rate(writes: Writes, size: Size, instances: u64, batch_size:
         Writes::Transfer(_) | Writes::SdkTransfer(_) => unreachable!("the function `transfers` sizes their backlogs"),
     };
     Load::backlog(writes, instances, batch_size, per_second * size.length(BACKLOG_SECONDS, 2)).rate(size).await
+}
+
+/// Returns the rate of a backlog in a FIFO queue whose events all read one item, in batches of 10.
+pub(super) async fn rate_of_fifo_readers(is_checked: bool, size: Size, instances: u64) -> Measurement {
+    // A little more than the item or the instances take in a second.
+    let per_second = if is_checked { 75 } else { 60 * instances };
+    let load =
+        Load::backlog(Writes::OnlyRead { is_checked }, instances, 10, per_second * size.length(BACKLOG_SECONDS, 2));
+    Load { is_fifo: true, ..load }.rate(size).await
 }
 
 /// Returns the worst ratio of the rate of typed transfers to that of the same transfers as the SDK's updates, with up to a third
@@ -185,6 +197,7 @@ impl Load {
             busy_percent: 100,
             ends_early: false,
             per_message: 1,
+            is_fifo: false,
         }
     }
 
@@ -199,6 +212,7 @@ impl Load {
         let plan = Plan { capacity, batching_window: self.window, writes: Some(self.writes), ..Plan::default() };
         // Arrivals that few instances can take would never reach the others.
         let plan = Plan { uses_all_instances: self.writes == Writes::BesideSlowReader, ..plan };
+        let plan = Plan { other_queues: Vec::from_iter(self.is_fifo.then_some(SUBSCRIBER)), ..plan };
         let world = Arc::new(World::new(plan, None, false));
         if self.writes == Writes::Sale {
             world.tables.put_item("effects", item([("id", text(BUSY)), ("n", number(self.stock()))]));
@@ -225,7 +239,8 @@ impl Load {
             }
             bodies.push(event.body());
             if bodies.len() as u64 == self.per_message {
-                queue.send(&std::mem::take(&mut bodies).join("\n").into(), "", "", event.sent_at);
+                let (body, group) = (std::mem::take(&mut bodies).join("\n"), (sequence % FIFO_GROUPS).to_string());
+                queue.send(&body.into(), &group, &event.name(), event.sent_at);
             }
             open.insert(event.name(), event);
         }

@@ -5,6 +5,7 @@ mod consumers;
 mod measurement;
 mod plot;
 mod relays;
+mod routes;
 mod scenarios;
 mod timers;
 

@@ -5,7 +5,7 @@ use std::fmt;
 use futures::future::LocalBoxFuture;
 
 use super::measurement::{Measurement, Size};
-use super::{busy, consumers, relays, timers};
+use super::{busy, consumers, relays, routes, timers};
 use crate::busy_handlers::Writes;
 
 pub(super) type Run = fn(Size, u64) -> LocalBoxFuture<'static, Measurement>;
@@ -45,7 +45,7 @@ const INSTANCES: &[u64] = &[20, 1, 5, 50];
 pub(super) const CONTENTION: &str = "worst_contention_ratio";
 pub(super) const RECOVERY: &str = "worst_recovery_ratio";
 
-pub(super) const SCENARIOS: [Scenario; 32] = [
+pub(super) const SCENARIOS: [Scenario; 37] = [
     Scenario {
         key: RECOVERY,
         description: "Rate of a backlog that has failed before, to that of a new one, on 24 instances",
@@ -163,7 +163,7 @@ pub(super) const SCENARIOS: [Scenario; 32] = [
     },
     Scenario {
         key: "unchecked_read_per_second",
-        description: "Read one shared item and insert an item of one's own, in batches of 10",
+        description: "Read one shared item `unchecked` and insert an item of one's own, in batches of 10",
         series: series!("" => |size, instances| busy::rate(Writes::OnlyRead { is_checked: false }, size, instances, 10)),
         range: (&[20, 50], "instances"),
         limit: Limit::AtLeast(5000.0),
@@ -171,10 +171,50 @@ pub(super) const SCENARIOS: [Scenario; 32] = [
     },
     Scenario {
         key: "checked_read_per_second",
-        description: "The same if the shared item's table is checked",
+        description: "The same with the check",
         series: series!("" => |size, instances| busy::rate(Writes::OnlyRead { is_checked: true }, size, instances, 10)),
         range: (INSTANCES, "instances"),
         limit: Limit::AtLeast(300.0),
+        scales: false,
+    },
+    Scenario {
+        key: "fifo_unchecked_read_per_second",
+        description: "The same without the check, on a FIFO queue with 100 groups",
+        series: series!("" => |size, instances| busy::rate_of_fifo_readers(false, size, instances)),
+        range: (&[20, 50], "instances"),
+        limit: Limit::AtLeast(700.0),
+        scales: false,
+    },
+    Scenario {
+        key: "fifo_checked_read_per_second",
+        description: "The same with the check",
+        series: series!("" => |size, instances| busy::rate_of_fifo_readers(true, size, instances)),
+        range: (&[20, 50], "instances"),
+        limit: Limit::AtLeast(40.0),
+        scales: false,
+    },
+    Scenario {
+        key: "route_unchecked_read_per_second",
+        description: "The same without the check, in a route whose clients send one request after the other",
+        series: series!("" => |size, clients| routes::rate(false, size, clients)),
+        range: (&[20, 50], "clients"),
+        limit: Limit::AtLeast(700.0),
+        scales: false,
+    },
+    Scenario {
+        key: "route_checked_read_per_second",
+        description: "The same with the check",
+        series: series!("" => |size, clients| routes::rate(true, size, clients)),
+        range: (&[20, 50], "clients"),
+        limit: Limit::AtLeast(40.0),
+        scales: false,
+    },
+    Scenario {
+        key: "route_unavailable_percent",
+        description: "Share of these requests that get status 503, if they arrive at random times",
+        series: series!("" => routes::unavailable_percent),
+        range: (&[50, 10, 100], "requests/s"),
+        limit: Limit::AtMost(20.0),
         scales: false,
     },
     Scenario {

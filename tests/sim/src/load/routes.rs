@@ -1,0 +1,101 @@
+//! Many requests that all read one item.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::routing::post;
+use futures::future::join_all;
+use oncebox::prelude::{Commit, Reads, Table, Transaction};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+use tower::ServiceExt;
+
+use super::measurement::{BACKLOG_SECONDS, Measurement, Size, ratio, world};
+use crate::functions;
+use crate::plan::Capacity;
+use crate::world::World;
+
+#[derive(Deserialize)]
+struct Price {
+    cents: u64,
+}
+
+/// Returns how many requests commit in a second, if each of so many clients sends one after the other.
+pub(super) async fn rate(is_checked: bool, size: Size, clients: u64) -> Measurement {
+    let (world, end) = (without_consumers(), 1000 * size.length(BACKLOG_SECONDS, 2));
+    let client = |client: u64| {
+        let world = Arc::clone(&world);
+        spawn_local(async move {
+            let mut statuses = Vec::new();
+            while world.now() < end {
+                statuses.push(send(Arc::clone(&world), is_checked, format!("{client}-{}", statuses.len())).await);
+            }
+            statuses
+        })
+    };
+    let statuses = Vec::from_iter(join_all((0..clients).map(client)).await.into_iter().flat_map(Result::unwrap));
+    measurement(&world, &statuses, ratio(1000 * count(&statuses, StatusCode::OK), world.now()))
+}
+
+/// Returns the percentage of requests with a check that get status 503, if they arrive at this rate and at random times.
+pub(super) async fn unavailable_percent(size: Size, per_second: u64) -> Measurement {
+    let (world, mut requests, mut time) = (without_consumers(), Vec::new(), 0.0);
+    for number in 0..per_second * size.length(60, 2) {
+        time -= (1.0 - fastrand::f64()).ln() * 1000.0 / per_second as f64;
+        sleep(Duration::from_millis((time as u64).saturating_sub(world.now()))).await;
+        requests.push(spawn_local(send(Arc::clone(&world), true, number.to_string())));
+    }
+    let statuses = Vec::from_iter(join_all(requests).await.into_iter().map(Result::unwrap));
+    measurement(
+        &world,
+        &statuses,
+        ratio(100 * count(&statuses, StatusCode::SERVICE_UNAVAILABLE), statuses.len() as u64),
+    )
+}
+
+fn without_consumers() -> Arc<World> {
+    let world = world(Capacity { instances: 0, batch_size: 0 }, Vec::new());
+    world.tables.put_value("effects", json!({ "id": "price", "cents": 100 }));
+    world
+}
+
+/// Sends a request to a route that reads the price, and inserts an order.
+async fn send(world: Arc<World>, is_checked: bool, key: String) -> StatusCode {
+    let request = Request::post("/").header("idempotency-key", &key).body(Body::empty()).unwrap();
+    let route = move |commit: Commit| async move {
+        let prices = Table::new("effects", ["id"]);
+        let prices = if is_checked { prices } else { prices.unchecked() };
+        let decide = async |reads: Reads| {
+            let Price { cents } = reads.get_item(&prices, "price").await?.unwrap();
+            Ok((
+                Transaction::new().apply(Table::new("orders", ["id"]).insert(json!({ "id": key, "cents": cents }))),
+                (),
+            ))
+        };
+        commit.run(decide).await
+    };
+    let router = functions::outbox(&world).router("orders", Router::new().route("/", post(route)));
+    router.oneshot(request).await.unwrap().status()
+}
+
+fn count(statuses: &[StatusCode], status: StatusCode) -> u64 {
+    statuses.iter().filter(|each| **each == status).count() as u64
+}
+
+/// Each request must have its order, or have got status 503.
+fn measurement(world: &World, statuses: &[StatusCode], figure: f64) -> Measurement {
+    let (requests, committed) = (statuses.len() as u64, count(statuses, StatusCode::OK));
+    let others = requests - committed - count(statuses, StatusCode::SERVICE_UNAVAILABLE);
+    Measurement {
+        figure,
+        calls_per_event: ratio(world.calls.load(Ordering::Relaxed), requests),
+        errors: others as usize + world.tables.items("orders").len().abs_diff(committed as usize),
+    }
+}
