@@ -119,6 +119,14 @@ fn message_of(error: &(dyn Error + 'static)) -> String {
     without_serdes_quote(text).or_else(|| hidden_json_message(error, text)).unwrap_or_else(|| text.to_owned())
 }
 
+/// Returns the `Debug` of an error, or `None` inside of one. That of our own errors calls [`redacted_message`], and would never end.
+fn debug_of(error: &(dyn Error + 'static)) -> Option<String> {
+    tokio::task_local! {
+        static IN_DEBUG: ();
+    }
+    IN_DEBUG.try_get().is_err().then(|| IN_DEBUG.sync_scope((), || format!("{error:?}")))
+}
+
 /// Formats an error that an AWS service declares, such as `MessageRejected`, or one that hides it.
 ///
 /// Each of these errors has its own type, in a crate that the library does not know. They have only their `Debug` in common, which
@@ -127,7 +135,7 @@ fn modelled_aws_message(error: &(dyn Error + 'static)) -> Option<String> {
     if error.source().is_some() {
         return None;
     }
-    let debug = format!("{error:?}");
+    let debug = debug_of(error)?;
     let (_, metadata) = debug.split_once("meta: ErrorMetadata { code: ")?;
     let quoted_after = |start: &str| metadata.split_once(start)?.1.split('"').next();
     let code = metadata.strip_prefix("Some(\"").and_then(|rest| rest.split('"').next());
@@ -149,7 +157,7 @@ fn without_serdes_quote(text: &str) -> Option<String> {
 /// Formats an error that hides one of `serde_json`, whose text a user's deserializer can have written.
 fn hidden_json_message(error: &(dyn Error + 'static), text: &str) -> Option<String> {
     let (line, column) = text.rsplit_once(" at line ")?.1.split_once(" column ")?;
-    let is_of_serde_json = format!("{error:?}").contains(&format!("\", line: {line}, column: {column})"));
+    let is_of_serde_json = debug_of(error)?.contains(&format!("\", line: {line}, column: {column})"));
     is_of_serde_json.then(|| format!("the JSON cannot be read (line {line}, column {column})"))
 }
 
@@ -292,6 +300,13 @@ mod tests {
             let debug = format!("{error:?}");
             assert!(!debug.contains("SECRET") && debug.len() > 20, "{debug}");
         }
+    }
+
+    #[test]
+    fn an_error_whose_debug_is_redacted_needs_no_source() {
+        let error = crate::outbox::CommitError::Invalid("no JSON at line 1 column 2".to_owned());
+        assert!(redacted_message(&error).starts_with("nothing was written: no JSON"));
+        assert!(format!("{error:?}").starts_with("CommitError(nothing was written"));
     }
 
     #[test]
