@@ -61,7 +61,7 @@ impl Processor {
     /// Runs the event's handler and commits what it returns.
     pub(super) async fn apply(&self, delivery: &Delivery<'_>) -> Verdict {
         if delivery.event.origin.cloud_event.is_some()
-            && let Err(verdict) = Box::pin(self.committer.find_cloud_event(delivery)).await
+            && let Err(verdict) = Box::pin(self.find_cloud_event(delivery)).await
         {
             return verdict;
         }
@@ -73,6 +73,17 @@ impl Processor {
             Err(Verdict::Unhandled) => Box::pin(self.advance_unhandled(delivery)).await,
             Err(verdict) => self.committer.with_stop(self.unless_applied(verdict, delivery).await, delivery).await,
         }
+    }
+
+    /// Returns the verdict of a message that was applied or has begun a call, before a decoder claimed such messages.
+    pub(super) async fn find_cloud_event(&self, delivery: &Delivery<'_>) -> Result<(), Verdict> {
+        // The call is looked for first, because its commit replaces it with the inbox row.
+        #[cfg(feature = "http")]
+        let call = self.calls.check_none_of_cloud_event(&self.committer, delivery).await;
+        self.committer.find_cloud_event(delivery).await?;
+        #[cfg(feature = "http")]
+        call?;
+        Ok(())
     }
 
     /// Runs a handler for a delivery, which is a redo if a restore has lost the event's writes.

@@ -9,6 +9,7 @@ use crate::call::pending::PendingCall;
 use crate::call::{ClientCall, Execution, Gates, check_not_pending};
 use crate::effect::Effects;
 use crate::engine::{Attempt, Committer, Delivery, Verdict};
+use crate::event::Envelope;
 use crate::http::{HttpCall, HttpSender, Provider};
 use crate::telemetry::{Mistake, Stop};
 
@@ -179,6 +180,21 @@ impl Calls {
     ) -> Result<(), Verdict> {
         let Some(table) = &self.table else { return Ok(()) };
         Box::pin(check_not_pending(reason, table, committer, delivery)).await
+    }
+
+    /// Checks that no call was started for the message as a CloudEvent, before a decoder claimed such messages.
+    pub(super) async fn check_none_of_cloud_event(
+        &self,
+        committer: &Committer,
+        delivery: &Delivery<'_>,
+    ) -> Result<(), Verdict> {
+        let former = delivery.event.origin.cloud_event.as_deref().cloned();
+        let (Some(table), Some((source, id))) = (&self.table, former) else { return Ok(()) };
+        let event = Envelope { source, id, ..Envelope::clone(delivery.event) };
+        let row = committer.database.get(table, PendingCall::key_of(&committer.consumer, &event)).await;
+        let problem = "the message has a call under its CloudEvent id, which may have been carried out; redrive it to a \
+                       deployment without the decoder's .when(…), which continues that call";
+        row.map_err(|error| Verdict::failed(&error))?.map_or(Ok(()), |_| Err(Verdict::Permanent(problem.to_owned())))
     }
 
     /// Commits the effects of a handler that decided against a call, unless a concurrent delivery has decided for it.

@@ -140,7 +140,7 @@ impl Processor {
             Err(Verdict::Unhandled) => return Ok(self.dry_run_unhandled(delivery).await),
             handler => handler,
         };
-        committer.find_cloud_event(delivery).await?;
+        self.find_cloud_event(delivery).await?;
         committer.find_first_copy(delivery).await?;
         committer.admit(delivery).await?;
         // A redo has the time of its first commit.

@@ -190,3 +190,30 @@ fn two_conditions_on_one_field_stop_the_start() {
     let one_each = [payments().when("/account", "a"), plain_decoder().when("/kind", "Refund")];
     assert!(decoding(one_each).kit().mistakes().is_empty());
 }
+
+#[test]
+fn a_pending_call_of_a_cloud_event_is_not_sent_again_after_its_decoder_claims_it() {
+    use oncebox::prelude::*;
+    use oncebox_testing::{Given, ProviderResult};
+
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Payment {
+        account: String,
+    }
+    oncebox::event!(Payment = "Payment", aggregate "Account", id account);
+    let pay = async |_: Message<Payment>| {
+        Ok::<_, HandlerError>(HttpCall::not_idempotent(Request::post("/payouts"), OnUnknown::Quarantine))
+    };
+    let deploy = |given: Given, decoder: decode::Json| {
+        let given = given.setting("BANK_URL", "https://bank.test");
+        given.function(|env| env.consumer("payouts", ()).decode(decoder).http(env.provider("BANK")).on(pay))
+    };
+    let earlier = deploy(Given::new().setting("ALLOW_MISTAKES", "decoder-skipped"), by_invoice());
+    earlier.kit().provider("BANK").on_send(ProviderResult::ResponseLost);
+    let earlier = earlier.when(message(&attempt("1"))).then_verdicts(["unknown"]);
+
+    let call = earlier.kit().memory().items("pending-calls").remove(0);
+    let claimed = deploy(Given::new().item("pending-calls", call), by_invoice().when("/type", "Payment"));
+    let claimed = claimed.when(message(&attempt("1"))).then_verdicts(["permanent"]);
+    assert!(claimed.kit().provider("BANK").requests().is_empty());
+}
