@@ -56,7 +56,8 @@ async fn sign_up(commit: Commit, State(tables): State<(Table, Table)>, Json(form
         Ok((Transaction::new().apply(users.insert(&user)).apply(sessions.insert(&session)), user.id))
     };
     let response = commit.run(create).await;
-    if !response.status().is_success() {
+    // A replay has not stored this token.
+    if !response.status().is_success() || response.headers().contains_key("idempotent-replayed") {
         return response;
     }
     ([("x-session-token", token)], response).into_response()
@@ -139,4 +140,19 @@ fn each_user_signs_up_once_and_gets_only_their_own_responses() {
         assert_eq!((run.items("sessions").len(), run.events::<Placed>().len()), (2, 2));
         assert!(!format!("{:?}", ["inbox", "sessions"].map(|table| run.items(table))).contains("S3CRET"));
     });
+}
+
+#[test]
+fn a_replay_gets_no_token_that_was_never_stored() {
+    let replayed =
+        async |commit: Commit, tables, form| sign_up(commit.identified_by("ann"), tables, form).await;
+    let tables = (Table::new("users", ["email"]), Table::new("sessions", ["id"]));
+    let request = || HttpRequest::post("/", json!({ "email": "ann", "password": "S3CRET" })).key("k");
+    Given::new()
+        .table("sessions", ["id"])
+        .table("users", ["email"])
+        .producer_function(|env| env.router("shop", Router::new().fallback(replayed).with_state(tables)))
+        .when_requested(request())
+        .when_requested(request())
+        .then_returned(|again| assert_eq!((again.status(), again.header("x-session-token")), (200, None)));
 }
