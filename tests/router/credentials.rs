@@ -157,3 +157,11 @@ fn an_own_identity_or_answer_does_not_lift_the_rule() {
     let (api, _) = placed(Router::new().fallback(own), in_query("ann"));
     then_withheld(api.when_requested(in_query("ann")).then_status(202).when_requested(in_query("bob")));
 }
+
+#[test]
+fn a_front_end_with_one_iam_user_gets_no_response_of_another_person() {
+    let acting_for = |user| order("k").iam("arn:aws:iam::1:user/front-end").header("x-session-token", user);
+    let (api, first) = placed(routes(), acting_for("ann"));
+    let api = api.when_requested(acting_for("ann")).then_returned(|again| assert_replay(again, &first));
+    then_withheld(api.when_requested(acting_for("bob")));
+}

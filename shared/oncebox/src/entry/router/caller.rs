@@ -56,8 +56,8 @@ impl Peer {
 
     /// Returns whether different people can have this identity, so that only the application's own login tells them apart.
     pub(super) fn can_be_shared(&self) -> bool {
-        let is_role = |arn: &str| ["assumed-role/", "role/"].iter().any(|kind| resource(arn).starts_with(kind));
-        let is_shared = |scope: &str| scope.starts_with("key:") || scope.strip_prefix("iam:").is_some_and(is_role);
+        // A proxy or a front end presents one key, certificate, role or IAM user for all of its users.
+        let is_shared = |scope: &str| ["key:", "mtls:", "iam:"].iter().any(|kind| scope.starts_with(kind));
         self.id.is_none() || self.scope.as_deref().is_some_and(is_shared)
     }
 
