@@ -97,3 +97,9 @@ fn the_providers_secret_replaces_the_one_that_a_pending_call_has_stored() {
     *deployed.lock().unwrap() = Request::post("/mails?n=1");
     assert_eq!(queries(&scenario.retried().then_applied()), ["n=1&api_key=s3cret%26%2B"; 2]);
 }
+
+#[test]
+fn a_flag_and_the_token_of_another_page_are_no_secrets() {
+    let request = Request::post("/mails?reset_password=true&$skiptoken=a&prev_token=b");
+    given(Given::new().strict(), request).0.when(&paid()).then_applied();
+}

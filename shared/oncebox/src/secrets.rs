@@ -4,7 +4,9 @@
 //! separators do not count, so `DD-API-KEY`, `api_key` and `apiKey` end alike.
 
 /// What a secret's name ends with, whatever comes before.
-const SECRETS: [&str; 5] = ["secret", "password", "passwd", "passphrase", "pwd"];
+const SECRETS: [&str; 6] = ["secret", "password", "passwd", "passphrase", "pwd", "jwt"];
+/// The whole names of secrets whose ends are harmless elsewhere, as in `payment_authorization`.
+const LOGINS: [&str; 2] = ["xauth", "xauthorization"];
 /// The kinds of keys that are secret. Most other keys identify something, as `Idempotency-Key` does.
 const SECRET_KEYS: [&str; 12] = [
     "access",
@@ -21,7 +23,7 @@ const SECRET_KEYS: [&str; 12] = [
     "subscription",
 ];
 /// The kinds of tokens that are no secret: a place in a list, a key for idempotency, or the name of a card or a device.
-const PUBLIC_TOKENS: [&str; 13] = [
+const PUBLIC_TOKENS: [&str; 16] = [
     "card",
     "client",
     "continuation",
@@ -33,7 +35,10 @@ const PUBLIC_TOKENS: [&str; 13] = [
     "page",
     "pagination",
     "payment",
+    "prev",
+    "previous",
     "request",
+    "skip",
     "sync",
 ];
 
@@ -42,6 +47,7 @@ pub(crate) fn is_secret(name: &str) -> bool {
     let name = name.to_ascii_lowercase().replace(|char: char| !char.is_alphanumeric(), "");
     let ends_with = |text: &str, ends: &[&str]| ends.iter().any(|end| text.ends_with(end));
     ends_with(&name, &SECRETS)
+        || LOGINS.contains(&name.as_str())
         || name.strip_suffix("key").is_some_and(|kind| ends_with(kind, &SECRET_KEYS))
         || name.strip_suffix("token").is_some_and(|kind| !ends_with(kind, &PUBLIC_TOKENS))
 }
@@ -50,12 +56,25 @@ pub(crate) fn is_secret(name: &str) -> bool {
 pub(crate) fn is_password(name: &str) -> bool {
     const PASSWORDS: [&str; 5] = ["password", "passwd", "passphrase", "passcode", "pwd"];
     /// What forms append if they have several fields for passwords.
-    const ROLES: [&str; 10] =
-        ["", "again", "check", "confirm", "confirmation", "current", "new", "old", "repeat", "verify"];
+    const ROLES: [&str; 12] = [
+        "",
+        "again",
+        "check",
+        "confirm",
+        "confirmation",
+        "confirmed",
+        "current",
+        "new",
+        "old",
+        "repeat",
+        "retype",
+        "verify",
+    ];
 
     let name = name.to_ascii_lowercase().replace(|char: char| !char.is_alphabetic(), "");
     let mut stems = ROLES.iter().filter_map(|role| name.strip_suffix(role));
-    stems.any(|stem| matches!(stem, "pass" | "pin") || PASSWORDS.iter().any(|end| stem.ends_with(end)))
+    let is_short = |stem: &str| ROLES.iter().any(|role| matches!(stem.strip_prefix(role), Some("pass" | "pin")));
+    stems.any(|stem| is_short(stem) || PASSWORDS.iter().any(|end| stem.ends_with(end)))
 }
 
 #[cfg(test)]
@@ -67,6 +86,9 @@ mod tests {
         for name in "password new_password passwordConfirmation password2 user[password] PIN pass".split(' ') {
             assert!(is_password(name), "{name}");
         }
+        for name in "old_pin confirm_pin newPass password_retype".split(' ') {
+            assert!(is_password(name), "{name}");
+        }
         for name in "password_changed_at password_hint boarding_pass spin new access_token".split(' ') {
             assert!(!is_password(name), "{name}");
         }
@@ -75,12 +97,13 @@ mod tests {
     #[test]
     fn the_end_of_a_name_says_whether_it_is_a_secret() {
         let secrets = "x-api-key DD-API-KEY api_key apiKey Ocp-Apim-Subscription-Key token access_token PRIVATE-TOKEN \
-                       x-amz-security-token x-session-token client_secret password newPassword user[password]";
+                       x-amz-security-token x-session-token client_secret password newPassword user[password] \
+                       X-Authorization X-Auth jwt";
         for name in secrets.split(' ') {
             assert!(is_secret(name), "{name}");
         }
         let others = "page_token nextPageToken ClientToken Idempotency-Key key sort_key password_changed_at token_type \
-                      max_tokens api_key_id secretary";
+                      max_tokens api_key_id secretary $skiptoken previous_token";
         for name in others.split(' ') {
             assert!(!is_secret(name), "{name}");
         }

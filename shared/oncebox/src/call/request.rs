@@ -235,7 +235,8 @@ impl Request {
             Mistake::SecretInHeader
                 .report(format_args!("the header {} would be stored with the pending call", redacted_name(name)));
         }
-        for (name, _) in built.url().query_pairs().filter(|(name, _)| is_secret(name)) {
+        let has_content = |value: &str| !["", "true", "false"].contains(&value);
+        for (name, _) in built.url().query_pairs().filter(|(name, value)| is_secret(name) && has_content(value)) {
             let name = redacted_name(&name);
             Mistake::SecretInQuery
                 .report(format_args!("the parameter {name} of a query would be stored with the pending call"));
