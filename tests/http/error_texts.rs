@@ -92,6 +92,7 @@ fn an_error_that_hides_its_type_loses_serdes_quote() {
         (number().into(), "invalid type, expected u64 at line 1 column 21"),
         (AppError::WithoutSource(number()), "no order: invalid type, expected u64 at line 1 column 21"),
         (state.into(), "unknown variant, expected `Open`"),
+        (serde_json::from_value::<Card>("4111".into()).unwrap_err().into(), "the JSON cannot be read"),
         (
             serde_json::from_str::<Vec<Card>>(&format!("[{CARD}]")).unwrap_err().into(),
             "the JSON cannot be read (line 1",
@@ -100,4 +101,6 @@ fn an_error_that_hides_its_type_loses_serdes_quote() {
         let text = HandlerError::from(error).to_string();
         assert!(text.starts_with(expected) && !text.contains("111"), "{text}");
     }
+    let in_route: Error = anyhow::Error::new(serde_json::from_str::<Vec<Card>>(r#"["4111"]"#).unwrap_err()).into();
+    assert!(!oncebox::telemetry::redacted_message(&*in_route).contains("111"));
 }

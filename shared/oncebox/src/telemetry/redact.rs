@@ -156,9 +156,16 @@ fn without_serdes_quote(text: &str) -> Option<String> {
 
 /// Formats an error that hides one of `serde_json`, whose text a user's deserializer can have written.
 fn hidden_json_message(error: &(dyn Error + 'static), text: &str) -> Option<String> {
-    let (line, column) = text.rsplit_once(" at line ")?.1.split_once(" column ")?;
-    let is_of_serde_json = debug_of(error)?.contains(&format!("\", line: {line}, column: {column})"));
-    is_of_serde_json.then(|| format!("the JSON cannot be read (line {line}, column {column})"))
+    let debug = debug_of(error)?;
+    let Some((line, column)) = text.rsplit_once(" at line ").and_then(|(_, end)| end.split_once(" column ")) else {
+        // An error of `from_value`, or of the outermost type, has no position.
+        let is_of_serde_json = error.source().is_none() && debug.contains("\", line: 0, column: 0)");
+        return is_of_serde_json.then(|| "the JSON cannot be read".to_owned());
+    };
+    // A boxed `anyhow::Error`, which `?` makes in a route, has its text as its `Debug`.
+    let is_of_serde_json = debug.starts_with(text) || debug.contains(&format!("\", line: {line}, column: {column})"));
+    (is_of_serde_json && column.parse::<u64>().is_ok())
+        .then(|| format!("the JSON cannot be read (line {line}, column {column})"))
 }
 
 /// Leaves out the URL, which can hold a key.
