@@ -209,3 +209,21 @@ fn a_head_request_commits_nothing() {
         .when_requested(HttpRequest::get("/confirm"))
         .then_has("orders", "o", json!({ "quantity": 1 }));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_attempt_commits_nothing_else_after_its_repeat_was_refused() {
+    let (database, inbox) = (database(store()), InboxTable::new("inbox"));
+    let twice = async |commit: Commit| {
+        sleep(2 * SECOND).await;
+        commit.run(async |_| Ok((Transaction::new(), "bought"))).await;
+        commit.run(async |_| Ok((Transaction::new(), "on the waiting list"))).await
+    };
+    let outbox = Outbox::new(database.clone(), "outbox", "/shop").inbox_in(inbox.clone());
+    let request = Request::post("/").header("idempotency-key", "k").body(Body::empty()).unwrap();
+    let slow = outbox.router("shop", Router::new().route("/", post(twice))).oneshot(request);
+    let repeat = async {
+        sleep(SECOND).await;
+        Attempt { refused_in: Some(Place::Handler), ..Attempt::FAST }.send(&database, &inbox).await
+    };
+    assert_eq!(tokio::join!(slow, repeat).0.unwrap().status(), 409);
+}

@@ -125,9 +125,12 @@ impl Commit {
             Ok(response) => Ok(response),
             Err(failure) => {
                 let unauthorized = lock(unauthorized).take();
+                let is_cancelled = matches!(failure, NotDecided::Repeated(RepeatedRequest::InProgress));
                 let result = self.first_response(failure, once, unauthorized).await;
-                // The route can try something else, which this refusal must not cancel.
-                *lock(&self.exchange.began) = self.now();
+                // The route can try something else, which its own refusal must not cancel. That of another attempt must.
+                if !is_cancelled {
+                    *lock(&self.exchange.began) = self.now();
+                }
                 result
             }
         };
