@@ -206,6 +206,35 @@ async fn outside_of_a_request_an_outbox_reads_only_unchecked() {
 }
 
 #[test]
+fn what_a_closure_returns_guards_or_stops_a_later_write_of_its_item() {
+    #[derive(serde::Serialize, Deserialize)]
+    struct Row {
+        id: String,
+        n: u32,
+    }
+    let load = async |outbox: &Outbox, writes: bool| {
+        let decide = async move |reads: Reads| {
+            let transaction = if writes { copy(0) } else { Transaction::new() };
+            Ok::<_, Error>((transaction, reads.get_item::<Row>(&sessions(), "ann").await?.unwrap()))
+        };
+        outbox.run(decide).await.unwrap()
+    };
+    let count = |row: Row| Transaction::new().apply(sessions().put(Row { n: row.n + 1, ..row }));
+    let scenario = given().producer(|kit| kit.outbox()).before_commit(renew).when_called(async |outbox| {
+        let old = load(outbox, false).await;
+        assert!(matches!(outbox.commit(count(old)).await, Err(CommitError::Unavailable(_))));
+        outbox.commit(count(load(outbox, false).await)).await.unwrap();
+    });
+    scenario.then_has("sessions", "ann", json!({"n": 6}));
+
+    let scenario = lenient().producer(|kit| kit.outbox()).when_called(async |outbox| {
+        let old = load(outbox, true).await;
+        assert!(matches!(outbox.commit(count(old)).await, Err(CommitError::Stopped(_))));
+    });
+    assert_eq!(scenario.kit().mistakes(), ["unguarded-put"]);
+}
+
+#[test]
 fn a_layer_can_read_and_renew_a_session() {
     let blind = async |commit: Commit| commit.run(async |_| Ok((copy(0), ()))).await;
     for (route, table) in

@@ -28,7 +28,7 @@ impl<E: From<CommitError>> NotDecided<E> {
     }
 }
 
-/// The length of the read log before the first attempt. Later entries belong to no other commit, even if this one is cancelled.
+/// The length of the read log before the first attempt. Later entries are forgotten if this commit fails or is cancelled.
 struct EarlierLog(usize);
 
 impl Drop for EarlierLog {
@@ -151,13 +151,14 @@ impl Outbox {
         };
         // What the last attempt has read itself, and its false guards.
         let (mut attempt, mut last, mut outdated) = (0, Seen::default(), Vec::<OutdatedRead>::new());
-        let log = EarlierLog(read_log::len());
+        let mut log = EarlierLog(read_log::len());
         loop {
             read_log::truncate(log.0);
             let run = Run::default();
             let reads = Reads::for_run(database.clone(), run.clone());
             let (transaction, value) = run.clone().enter(decide.clone()(reads)).await.map_err(NotDecided::Refused)?;
             if transaction.is_empty() {
+                request.keep_guards(run.end());
                 return Ok(value);
             }
 
@@ -178,7 +179,11 @@ impl Outbox {
             last = if earlier.sightings.is_empty() { Seen::default() } else { own.clone() };
             outdated =
                 match self.commit_seen(transaction, own.and(&earlier), request).await.map_err(NotDecided::Commit)? {
-                    CommitOutcome::Committed(_) => return Ok(value),
+                    CommitOutcome::Committed(_) => {
+                        // The caller can put what `decide` has read and returned.
+                        log.0 = read_log::len();
+                        return Ok(value);
+                    }
                     CommitOutcome::Repeated(repeated) => return Err(NotDecided::Repeated(repeated)),
                     CommitOutcome::Outdated(reads) => reads,
                 };

@@ -84,6 +84,17 @@ impl Run {
         }
     }
 
+    /// Takes the reads of a closure that has committed nothing as finished ones. Its caller can write what it has returned.
+    pub(crate) fn keep_guards(&self, reads: Seen) {
+        let Some(open) = &mut lock(&self.0).open else { return };
+        reads.sightings.iter().for_each(|sighting| open.forget_replaced(&sighting.id));
+        let (at, count) = (open.replaceable.min(open.seen.sightings.len()), reads.sightings.len());
+        let finished = |sighting: Sighting| Sighting { checked_table: None, is_in_receipt: false, ..sighting };
+        open.seen.sightings.splice(at..at, reads.sightings.into_iter().map(finished));
+        open.replaceable = (at + count).min(MAX_FINISHED);
+        open.seen.sightings.drain(..at + count - open.replaceable);
+    }
+
     /// Finishes the reads that a commit has `covered`, so that later commits do not check them. An item that it has not `written`
     /// keeps its guard, because a later commit can still write what was computed from it.
     pub(crate) fn finish(&self, covered: &Seen, written: &[ItemId]) {
