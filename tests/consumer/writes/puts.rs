@@ -330,6 +330,31 @@ fn a_nested_field_that_the_code_has_seen_can_be_removed() {
 }
 
 #[test]
+fn a_removal_is_not_lost_in_a_type_that_accepts_any_value() {
+    #[derive(Serialize, Deserialize)]
+    struct Discount {
+        percent: u8,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Price {
+        cents: u32,
+        #[serde(flatten)]
+        discount: Option<Discount>,
+    }
+    let end = |row: With<Price>| items().put(With { field: Price { discount: None, ..row.field }, ..row });
+    assert_eq!(run(&nested(json!({"cents": 5, "percent": 50})), end), Err(ERASES));
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Access {
+        Admin { user: u8, role: String },
+        Plain { user: u8 },
+    }
+    let revoke = |row: With<Access>| items().put(With { field: Access::Plain { user: 1 }, ..row });
+    assert_eq!(run(&nested(json!({"user": 1, "role": "admin"})), revoke), Err(ERASES));
+}
+
+#[test]
 fn a_flattened_struct_is_stopped_if_it_would_erase_an_attribute() {
     #[derive(Serialize, Deserialize)]
     struct Flat<T> {

@@ -4,6 +4,7 @@
 //! value need a number, so only the name of the type tells them apart.
 
 use std::any::type_name;
+use std::cell::Cell;
 use std::collections::{HashMap, hash_map};
 use std::fmt;
 
@@ -23,6 +24,15 @@ pub(super) enum Long {
     OtherText,
 }
 
+thread_local! {
+    static IGNORED_PROBES: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Returns how many of the probes of [`skipped`](super::skipped) the last parse on this thread has passed over without a look.
+pub(super) fn ignored_probes() -> usize {
+    IGNORED_PROBES.get()
+}
+
 /// Returns whether a number has more digits than a 64-bit integer or an `f64` can hold.
 pub(super) fn is_long(text: &str) -> bool {
     let is_rounded = |float: f64| float.to_string().parse::<BigDecimal>().ok() != text.parse().ok();
@@ -33,6 +43,7 @@ pub(super) fn is_long(text: &str) -> bool {
 }
 
 pub(super) fn from_item<T: DeserializeOwned>(item: Item, long: Long) -> Result<T, Error> {
+    IGNORED_PROBES.set(0);
     T::deserialize(Exact(aws_sdk_dynamodb::types::AttributeValue::M(item).into(), long))
 }
 
@@ -111,13 +122,21 @@ impl<'de> Deserializer<'de> for Exact {
 
     methods! {
         |_| Long::Number =>
-        deserialize_ignored_any() deserialize_bool() deserialize_char() deserialize_identifier()
+        deserialize_bool() deserialize_char() deserialize_identifier()
         deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_f32()
         deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_f64()
         deserialize_unit()
         deserialize_seq() deserialize_map() deserialize_tuple(length: usize) deserialize_unit_struct(name: &'static str)
         deserialize_tuple_struct(name: &'static str, length: usize)
         deserialize_struct(name: &'static str, fields: &'static [&'static str])
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if matches!(&self.0, AttributeValue::L(values) if matches!(values[..], [AttributeValue::B(_), AttributeValue::Bool(true)]))
+        {
+            IGNORED_PROBES.set(IGNORED_PROBES.get() + 1);
+        }
+        Self(self.0, Long::Number).deserialize_any(visitor)
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aws_sdk_dynamodb::types::AttributeValue;
 
+use super::exact::ignored_probes;
 use super::value::bytes_to_lists;
 use crate::dynamodb::Item;
 use crate::dynamodb::guard::Sighting;
@@ -38,7 +39,9 @@ impl Sighting {
     /// Returns whether the type skips every nested field of an attribute that its `new` value lacks.
     pub(super) fn skips_the_rest(&self, name: &str, new: &AttributeValue) -> bool {
         let lacking = self.lacking(name, new);
-        lacking.is_empty() || self.skips_all(&Vec::from_iter(lacking.iter().map(|field| (&*field.parent, field.name))))
+        let fields = Vec::from_iter(lacking.iter().map(|field| (&*field.parent, field.name)));
+        // A type that falls back after an error, such as an untagged enum, accepts any value too, although it has seen the field.
+        fields.is_empty() || self.skips_all(&fields) && ignored_probes() == fields.len()
     }
 
     /// Returns a nested field of an attribute that its `new` value would erase, because the type has skipped it.
