@@ -173,6 +173,22 @@ fn a_producer_can_read_again_after_a_failed_commit_and_not_commit_without_that()
 }
 
 #[test]
+fn concurrent_flows_of_one_invocation_are_right_with_a_closure_each() {
+    let count = async |outbox: &Outbox, millis: u64| {
+        let decide = async move |reads: Reads| {
+            let n = read(&reads, &sessions()).await?;
+            tokio::time::sleep(std::time::Duration::from_millis(millis)).await;
+            Ok::<_, Error>((Transaction::new().apply(sessions().item("ann").set("n", n + 1)), ()))
+        };
+        outbox.run(decide).await.unwrap();
+    };
+    let scenario = given().producer(|kit| kit.outbox()).when_called(async |outbox| {
+        tokio::join!(count(outbox, 10), count(outbox, 500));
+    });
+    scenario.then_has("sessions", "ann", json!({"n": 3}));
+}
+
+#[test]
 fn a_finished_read_needs_no_check_but_still_guards_its_item() {
     let scenario =
         given().producer(|kit| (kit.outbox(), kit.memory().clone())).when_called(async |(outbox, memory)| {
