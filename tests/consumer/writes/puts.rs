@@ -313,6 +313,20 @@ fn a_nested_field_stays_if_its_attribute_is_unchanged_or_the_struct_has_it() {
 }
 
 #[test]
+fn a_missing_option_does_not_change_an_untouched_attribute() {
+    #[derive(Serialize, Deserialize)]
+    struct Flat {
+        city: String,
+        floor: Option<u8>,
+    }
+    let before = nested(json!({"city": "A", "zip": "1"}));
+    assert_eq!(run(&before, count_with::<Flat>), counted(&before));
+
+    let swap = |row: With<Value>| items().put(With { field: json!({"city": "A", "floor": null}), ..row });
+    assert_eq!(run(&before, swap), Ok(nested(json!({"city": "A", "floor": null}))));
+}
+
+#[test]
 fn a_nested_field_that_the_code_has_seen_can_be_removed() {
     let (before, after) = (nested(json!({"city": "B", "floor": 3})), Ok(nested(json!({"city": "B"}))));
     assert_eq!(run(&before, |row: With<Address>| items().put(With { field: moved(), ..row })), after);

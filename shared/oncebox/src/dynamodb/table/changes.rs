@@ -61,7 +61,14 @@ fn is_within(new: &AttributeValue, old: &AttributeValue) -> bool {
         (B(old), L(_)) => bytes(new).is_some_and(|new| new == old.as_ref()),
         (Ss(_) | Ns(_) | Bs(_), _) => has_members(new, old),
         (L(old), L(new)) => old.len() == new.len() && new.iter().zip(old).all(|(new, old)| is_within(new, old)),
-        (M(old), M(new)) => new.iter().all(|(name, new)| old.get(name).is_some_and(|old| is_within(new, old))),
+        (M(old), M(new)) => {
+            // The `None` of a missing field is no change in a struct. Only a struct can lack a field and stay unchanged.
+            let lacks_field = || old.keys().any(|name| !new.contains_key(name));
+            new.iter().all(|(name, new)| match old.get(name) {
+                Some(old) => is_within(new, old),
+                None => new.is_null() && lacks_field(),
+            })
+        }
         _ => false,
     }
 }
