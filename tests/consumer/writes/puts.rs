@@ -387,6 +387,16 @@ fn a_flattened_struct_is_stopped_if_it_would_erase_an_attribute() {
 }
 
 #[test]
+fn the_entries_of_a_large_map_share_their_questions() {
+    let entries = |entry: Value| nested((0..2000).map(|key| (key.to_string(), entry.clone())).collect());
+    let clear = |mut row: With<BTreeMap<String, Address>>| {
+        row.field.values_mut().for_each(|address| address.floor = None);
+        items().put(row)
+    };
+    assert_eq!(run(&entries(json!({"city": "A", "floor": 1})), clear), Ok(entries(json!({"city": "A"}))));
+}
+
+#[test]
 fn more_changes_than_an_expression_has_room_for_are_stopped_and_not_quarantined() {
     /// A struct with 300 fields, which it writes as 1.
     struct Wide;

@@ -15,10 +15,14 @@ use crate::dynamodb::guard::Sighting;
 
 /// No struct has this field, but every map takes it.
 const UNKNOWN_FIELD: &str = "\0";
+/// A stored map with more members is taken for a map in Rust, whose values have one type.
+const MAX_FIELDS: usize = 64;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step<'a> {
     Field(&'a str),
+    /// A member of a map that is too large to be a struct.
+    Entry(&'a str),
     Index(usize),
 }
 
@@ -57,7 +61,7 @@ impl Sighting {
         // Every question parses the whole item. So the members of a list share their answers, and so do the entries of a map.
         let (mut is_struct, mut asked) = (BTreeMap::new(), BTreeSet::new());
         let is_erased = |Lacking { parent, name, .. }: &Lacking<'a>| {
-            let kind = Vec::from_iter(parent.iter().copied().filter(|step| matches!(step, Step::Field(_))));
+            let kind = Vec::from_iter(parent.iter().map(|step| matches!(step, Step::Field(_)).then_some(*step)));
             *is_struct.entry(kind.clone()).or_insert_with(|| self.skips_all(&[(parent, UNKNOWN_FIELD)]))
                 && asked.insert((kind, *name))
                 && self.skips_all(&[(parent, name)])
@@ -96,7 +100,7 @@ impl Sighting {
 
 fn child<'a>(value: &'a mut AttributeValue, step: &Step<'_>) -> Option<&'a mut AttributeValue> {
     match (value, step) {
-        (AttributeValue::M(members), Step::Field(name)) => members.get_mut(*name),
+        (AttributeValue::M(members), Step::Field(name) | Step::Entry(name)) => members.get_mut(*name),
         (AttributeValue::L(members), Step::Index(index)) => members.get_mut(*index),
         _ => None,
     }
@@ -114,12 +118,15 @@ fn find_lacking<'a>(
             find_lacking(old, new, path, found);
             path.pop();
         }
-        (Step::Field(name), None) => found.push(Lacking { parent: path.clone(), name, is_null: old.is_null() }),
+        (Step::Field(name) | Step::Entry(name), None) => {
+            found.push(Lacking { parent: path.clone(), name, is_null: old.is_null() })
+        }
         (Step::Index(_), None) => {}
     };
     match (old, new) {
         (AttributeValue::M(old), AttributeValue::M(new)) => {
-            old.iter().for_each(|(name, old)| visit(Step::Field(name), old, new.get(name)));
+            let step = if old.len() > MAX_FIELDS { Step::Entry } else { Step::Field };
+            old.iter().for_each(|(name, old)| visit(step(name), old, new.get(name)));
         }
         // If a list has become shorter, any of its members can have moved up.
         (AttributeValue::L(old), AttributeValue::L(new)) => {
