@@ -43,8 +43,9 @@ async function listed(name) {
 async function copyFirstCommand(expected) {
   await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
   await person.press("button", "Copy");
-  assert.equal(await page.evaluate(() => navigator.clipboard.readText()), expected);
-  assert.equal(await page.locator(".command code").first().innerText(), expected);
+  const copied = await page.evaluate(() => navigator.clipboard.readText());
+  assert.equal(copied.replace(/ --call \S+Z /, " --call TIME "), expected);
+  assert.equal(await page.locator(".command code").first().innerText(), copied);
 }
 
 async function seeAProblemArrive() {
@@ -113,7 +114,7 @@ async function discardFinally(first, refused, third, mail) {
 async function resolve([sent, notSent]) {
   await person.search(`order-${sent}`, "The chain stopped at notification");
   await person.inspect("story");
-  await copyFirstCommand(`oncebox quarantine resolve ${sent} --consumer notification --executed --status 200`);
+  await copyFirstCommand(`oncebox quarantine resolve ${sent} --consumer notification --call TIME --executed --status 200`);
   await person.follow("button", "The call was carried out", "resolve: 1 of 1 message");
   await select(notSent);
   await person.press("button", "Resolve…");

@@ -11,7 +11,7 @@ pub(crate) const SEVERAL_EVENTS: &str =
 pub(crate) const DISCARD_COVERS_ALL: &str = "a discard covers all unfinished events of a message";
 /// The caution for `--refused`, in advice that does not also offer `--executed`.
 pub(crate) const NEVER_IF_PENDING: &str =
-    "never for a pending or empty response, for which trace shows another command in the terminal";
+    "never for a pending response, for which trace shows another command in the terminal";
 /// The caution before a redrive of a message whose order counts.
 pub(crate) const CAN_BE_OVERTAKEN: &str = "Later events of its entity can overtake a FIFO message, so check that it can still be \
                                            applied. Otherwise, it can overwrite a newer value.";

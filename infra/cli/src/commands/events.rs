@@ -63,7 +63,7 @@ pub(crate) fn aggregate(text: &str) -> Result<(String, String), &'static str> {
 }
 
 /// Reads a time with an offset, or in UTC as the tool prints it, or a day.
-fn time(text: &str) -> Result<Timestamp, &'static str> {
+pub(crate) fn time(text: &str) -> Result<Timestamp, &'static str> {
     let text = text.trim().trim_end_matches("UTC").trim_end();
     let time = ["", "Z", "T00:00Z"].iter().find_map(|rest| format!("{text}{rest}").parse().ok());
     time.ok_or("write it as 2026-12-17 or '2026-12-17 03:00:00' in UTC, or as 2026-12-17T04:00:00+01:00")

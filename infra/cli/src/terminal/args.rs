@@ -249,6 +249,7 @@ Examples, after you have asked the provider:
   Its stored response is a refusal, and it has done nothing:
     oncebox quarantine resolve 01940c1e-… --refused
 
+After an earlier resolution of the event, paste the command from `oncebox trace`, which names the call.
 --executed replaces the whole stored response, so give each header that the handler reads with --header.")]
     Resolve(Resolve),
 }

@@ -76,7 +76,7 @@ fn suggested(kind: Suggest, id: &str) -> shell::Command {
             command.option("consumer", id).option("outbox", id).options(events.options())
         }
         ListQuarantine => command.options(filter.options()),
-        Resolve => command.operand(id).options(Options::NONE.with_flag("executed", true)),
+        Resolve => command.operand(id).options(Options::NONE.with_each("call", time).with_flag("executed", true)),
         ShowBody
         | SaveBody
         | Edit

@@ -1,7 +1,6 @@
 //! Runs the commands that change messages in quarantine.
 
-use std::cell::RefCell;
-
+use jiff::Timestamp;
 use maud::Markup;
 use oncebox::quarantine::Reason;
 
@@ -75,11 +74,6 @@ pub(super) async fn run(aws: &Aws, system: &System, repair: Repair) -> Result<Ma
         }
         Repair::Resolve(resolution) => {
             selection::find_shown(aws, system, &resolution.event, &resolution.consumer, resolution.shown).await?;
-            // Only now is the call known, because a colleague can have resolved the one that the page has shown.
-            let call = resolve::preview(aws, system, &resolution.event, Some(&resolution.consumer)).await?;
-            if let Some(warning) = call.warning.filter(|_| resolution.warned_of != Some(call.started_at)) {
-                return Ok(actions::resolve_again(&resolution, call.started_at, &warning));
-            }
             (vec![resolution.event.clone()], resolve(aws, system, resolution).await)
         }
         Repair::Selection(picked) => return repair_picked(aws, system, &picked).await,
@@ -98,7 +92,7 @@ pub(super) async fn open_call(aws: &Aws, system: &System, message: &Detail) -> R
     }
     // A resolution without a redrive leaves the reason, and gives the call a response or removes it.
     match resolve::preview(aws, system, &message.id, Some(&message.consumer)).await {
-        Ok(call) => Ok((!call.is_answered).then_some(call.started_at)),
+        Ok(call) => Ok(call.response.is_none().then_some(call.started_at)),
         Err(Failure::Usage(_)) => Ok(None),
         Err(unread) => Err(unread),
     }
@@ -133,40 +127,18 @@ async fn repair_picked(aws: &Aws, system: &System, picked: &Picked) -> Result<Ma
         PickedVerb::Executed | PickedVerb::NotExecuted => {
             let status =
                 picked.status.parse().map_err(|_| Failure::Usage("state the status of the response".into()))?;
-            let warnings = warnings_of_calls(aws, system, &list).await?;
-            // Each warning has the time of its call.
-            let shown = fingerprint(&String::from_iter(warnings.iter().map(|(event, text)| format!("{event} {text}"))));
-            if !warnings.is_empty() && picked.warned_of != Some(shown) {
-                return Ok(actions::resolve_picked_again(picked, &warnings, shown));
-            }
+            // A list shows no call, so it can make only the first resolution of an event.
             let executed = picked.verb == PickedVerb::Executed;
             let one = async |case: Case| {
                 let (shown, response) = (case.fingerprint(), picked.response.clone());
                 let Case { id: event, owner: consumer, .. } = case;
-                resolve(aws, system, Resolution { event, consumer, shown, executed, status, response, warned_of: None })
+                resolve(aws, system, Resolution { event, consumer, shown, executed, status, response, call: None })
                     .await
             };
             selection::for_each(aws, system, &list, "resolve", one).await
         }
     };
     Ok(actions::done(&done?, &events))
-}
-
-/// Returns each event of a list whose call has a warning, or could not be read.
-async fn warnings_of_calls(aws: &Aws, system: &System, list: &str) -> Result<Vec<(String, Text)>, Failure> {
-    let warnings = RefCell::new(Vec::new());
-    let one = async |case: Case| {
-        let warning = match resolve::preview(aws, system, &case.id, Some(&case.owner)).await {
-            Ok(call) => call.warning,
-            // The resolution itself reports a message without a call.
-            Err(Failure::Usage(_)) => None,
-            Err(unread) => Some(unread.into()),
-        };
-        warnings.borrow_mut().extend(warning.map(|warning| (case.id, warning)));
-        Ok(Done::default())
-    };
-    selection::for_each(aws, system, list, "resolve", one).await?;
-    Ok(warnings.into_inner())
 }
 
 async fn act(aws: &Aws, system: &System, list: &str, verb: Verb) -> Result<Done, Failure> {
@@ -214,18 +186,19 @@ async fn edit(aws: &Aws, system: &System, event: String, consumer: String, form:
 }
 
 async fn resolve(aws: &Aws, system: &System, resolution: Resolution) -> Result<Done, Failure> {
-    let Resolution { event, consumer, executed, status, response: body, .. } = resolution;
+    let Resolution { event, consumer, executed, status, response: body, call, .. } = resolution;
     // A resolution without a redrive leaves the message as it was.
-    if resolve::preview(aws, system, &event, Some(&consumer)).await?.is_answered {
+    if resolve::preview(aws, system, &event, Some(&consumer)).await?.response.is_some() {
         return Err(Failure::Usage("the call already has a response; look at the message again".into()));
     }
     let (not_executed, consumer) = (!executed, Some(consumer));
     let options = Resolve {
         event,
+        call: call.and_then(|millis| Timestamp::from_millisecond(millis).ok()),
         executed,
         not_executed,
         refused: false,
-        status,
+        status: Some(status),
         body,
         file: None,
         header: Vec::new(),

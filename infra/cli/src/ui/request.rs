@@ -103,8 +103,8 @@ pub(super) struct Resolution {
     pub(super) status: u16,
     #[serde(default)]
     pub(super) response: String,
-    /// The start of the call whose warning the person has seen.
-    pub(super) warned_of: Option<i64>,
+    /// The start of the call that the page has shown, in epoch milliseconds.
+    pub(super) call: Option<i64>,
 }
 
 /// Rows of a saved list, and what to do with them.
@@ -117,8 +117,6 @@ pub(super) struct Picked {
     /// Any text, because it is also sent with the buttons that do not need it.
     pub(super) status: String,
     pub(super) response: String,
-    /// The fingerprint of the warnings that the person has seen.
-    pub(super) warned_of: Option<u64>,
     /// The name of each checkbox is the fingerprint of its message.
     #[serde(flatten)]
     pub(super) rows: HashMap<String, String>,

@@ -1,5 +1,6 @@
 //! `oncebox quarantine` for calls through a client. A test in `quarantine.rs` runs these cases.
 
+use std::process::Output;
 use std::time::Duration;
 
 use oncebox::call::{CallError, ClientCall, OnUnknown};
@@ -49,6 +50,19 @@ async fn is_pending(stack: &Stack, key: &str) -> bool {
     !stack.item("pending-calls", ["pk", &format!("notification#{key}")]).await.is_empty()
 }
 
+/// Returns the command with this flag that the trace of an event prints.
+fn printed(tool: &Tool<'_>, event: &str, flag: &str) -> String {
+    let told = tool.text(&["trace", &format!("order-api#{event}")]);
+    let line = told.lines().find(|line| line.trim().starts_with("oncebox ") && line.contains(flag));
+    line.unwrap_or_else(|| panic!("{flag}: {told}")).to_owned()
+}
+
+#[track_caller]
+fn assert_refused(output: &Output, cause: &str) {
+    let error = Vec::from_iter(String::from_utf8_lossy(&output.stderr).split_whitespace()).join(" ");
+    assert!(output.status.code() == Some(2) && error.contains(cause) && error.contains("oncebox "), "{output:?}");
+}
+
 pub(crate) async fn the_output_of_a_resolved_call_reaches_its_effects(stack: &Stack, tool: &Tool<'_>) {
     assert_eq!(deliver(stack, "order-api", "42").await, "unknown");
     let advice = tool.json(&["trace", "order-api#42"]).1["next"].to_string();
@@ -72,7 +86,7 @@ pub(crate) async fn an_event_can_be_edited_once_its_call_is_known_to_have_failed
         .unwrap();
     let edit = || tool.run(&["quarantine", "edit", "wrong", "--file", file.to_str().unwrap(), "--yes"]);
     let refused = edit();
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("--not-executed --no-redrive"), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("Z --not-executed --no-redrive"), "{refused:?}");
     assert_eq!(tool.json(&["quarantine", "resolve", "wrong", "--not-executed", "--no-redrive", "--yes"]).1["done"], 1);
     assert!(!is_pending(stack, "order-api#wrong").await);
     assert!(edit().status.success());
@@ -83,69 +97,49 @@ pub(crate) async fn a_stored_refusal_is_sent_again(stack: &Stack, tool: &Tool<'_
     let resolve =
         |answer: &[&str]| tool.run(&[&["quarantine", "resolve", "refusal", "--no-redrive", "--yes"], answer].concat());
     assert_eq!(deliver(stack, "order-api", "refusal").await, "unknown");
+    assert_refused(&resolve(&["--refused"]), "no stored response");
     assert!(resolve(&["--executed", "--body", r#""no""#]).status.success());
     assert_eq!(deliver(stack, "order-api", "refusal").await, "permanent");
-    assert!(tool.json(&["trace", "order-api#refusal"]).1["next"].to_string().contains("--refused"));
-    let refused = resolve(&["--not-executed"]);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("use --refused"), "{refused:?}");
-    assert!(resolve(&["--refused"]).status.success());
+    let refusal = printed(tool, "refusal", "--refused");
+    assert_refused(&tool.paste(&refusal.replace("--refused", "--not-executed"), "--yes"), "use --refused");
+    assert_refused(&tool.paste(&refusal.replace("--refused", "--executed"), "--yes"), "the call has a response");
+    assert!(tool.paste(&refusal, "--no-redrive --yes").status.success());
     assert!(tool.json(&["trace", "order-api#refusal"]).1["steps"].to_string().contains("resolved as refused"));
     // The response to the new request is lost.
     assert_eq!(deliver(stack, "order-api", "refusal").await, "unknown");
 
     // A response that is not final is replaced, without another request.
     assert_eq!(deliver(stack, "order-api", "open").await, "unknown");
-    for (body, verdict) in [("", "permanent"), (r#""mail-1""#, "applied")] {
-        tool.json(&["quarantine", "resolve", "open", "--executed", "--body", body, "--no-redrive", "--yes"]);
-        assert_eq!(deliver(stack, "order-api", "open").await, verdict);
-    }
+    assert!(tool.paste(&printed(tool, "open", "--executed"), "--no-redrive --yes").status.success());
+    assert_eq!(deliver(stack, "order-api", "open").await, "permanent");
+    let replace = printed(tool, "open", "--file").replace("--file", r#"--body '"mail-1"'"#);
+    assert!(tool.paste(&replace, "--no-redrive --yes").status.success());
+    assert_eq!(deliver(stack, "order-api", "open").await, "applied");
     assert_eq!(tool.json(&["quarantine", "discard", "open", "--yes"]).1["done"], 1);
 }
 
-pub(crate) async fn a_resolution_warns_of_a_call_that_has_followed_an_earlier_one(stack: &Stack, tool: &Tool<'_>) {
-    let resolve = |flags: &[&str]| {
-        let output = tool.run(&[&["quarantine", "resolve", "again", "--no-redrive"], flags].concat());
-        (
-            output.status.code().unwrap(),
-            Vec::from_iter(String::from_utf8_lossy(&output.stderr).split_whitespace()).join(" "),
-        )
-    };
-    let the_call = || {
-        let advice = tool.json(&["trace", "order-api#again"]).1["next"].to_string();
-        advice[advice.find("the call of").unwrap()..advice.find(" UTC").unwrap()].to_owned()
-    };
+pub(crate) async fn a_repeated_resolution_does_not_end_the_next_call(stack: &Stack, tool: &Tool<'_>) {
     assert_eq!(deliver(stack, "order-api", "again").await, "unknown");
-    let first = the_call();
-    for answer in ["--executed", "--not-executed"] {
-        let (_, asked) = resolve(&[answer]);
-        assert!(asked.contains(&first) && !asked.contains("Warning"), "{asked}");
-    }
-    assert_eq!(resolve(&["--not-executed", "--yes"]), (0, String::new()));
+    let first = printed(tool, "again", "--not-executed");
+    assert!(tool.paste(&first, "--no-redrive --yes").status.success());
 
-    // The clock of the first operator's machine is ahead.
-    let is_record = |row: &oncebox::dynamodb::Item| row["pk"] == text("audit#notification#order-api#again");
-    let mut record = stack.items("quarantine").await.into_iter().find(is_record).unwrap();
-    record.extend(item([("at", number(4_102_444_800_000_i64)), ("user", text("ann"))]));
-    put(stack, "quarantine", record.clone()).await;
-    // A colleague has answered too late, and was refused.
-    record.extend(item([("sk", text("9999")), ("user", text("bob"))]));
-    put(stack, "quarantine", record).await;
-
+    // The new call is carried out, and its response is lost too.
     assert_eq!(deliver(stack, "order-api", "again").await, "unknown");
-    let second = the_call();
-    assert_ne!(first, second);
-    let warning =
-        format!("Warning: ann resolved an earlier call of this event at 2100-01-01 00:00:00.000 UTC, and {second} UTC");
-    for flags in [&["--not-executed"][..], &["--executed"], &["--not-executed", "--dry-run"]] {
-        let (_, asked) = resolve(flags);
-        let (before, question) = asked.split_once("so ask ses again.").unwrap();
-        assert!(before.starts_with(&warning) && question.contains(&second), "{asked}");
+    let rows = async || (stack.items("pending-calls").await, stack.items("quarantine").await);
+    let before = rows().await;
+    for flags in ["--yes", "--dry-run"] {
+        assert_refused(&tool.paste(&first, flags), "does not wait for the call of");
+        for answer in ["--not-executed", "--executed"] {
+            assert_refused(&tool.paste(&format!("oncebox quarantine resolve again {answer}"), flags), "names no call");
+        }
     }
-    let warnings = tool.json(&["quarantine", "resolve", "again", "--not-executed", "--dry-run"]).1["warnings"].take();
-    assert!(warnings.to_string().contains("ann resolved") && is_pending(stack, "order-api#again").await, "{warnings}");
-    let (status, said) = resolve(&["--not-executed", "--yes"]);
-    assert!(status == 0 && said.starts_with(&warning) && !is_pending(stack, "order-api#again").await, "{said}");
-    assert_eq!(tool.json(&["quarantine", "discard", "again", "--yes"]).1["done"], 1);
+    assert!(rows().await == before);
+
+    let second = printed(tool, "again", "--executed") + r#" --body '"mail-1"'"#;
+    assert!(tool.paste(&second, "--no-redrive --yes").status.success());
+    for verdict in ["applied", "duplicate"] {
+        assert_eq!(deliver(stack, "order-api", "again").await, verdict);
+    }
 }
 
 pub(crate) async fn the_advice_for_failed_effects_stops_a_copy_and_keeps_the_key(stack: &Stack, tool: &Tool<'_>) {

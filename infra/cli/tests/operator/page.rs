@@ -63,7 +63,7 @@ async fn the_page_is_live_and_only_its_own_forms_can_write() {
     assert_eq!(read_only.post("/switch", "consumer=billing&enable=false", &read_only.origin).await.0, 403);
 }
 
-/// Every mail is sent, and its response is lost. Only a person who has seen the warning about a call repeats it.
+/// Every mail is sent, and its response is lost. Only a page that has shown a call repeats it.
 async fn resolve_a_call_that_stays_unknown(stack: &Stack, tool: &Tool<'_>, site: &Site, mail: &ProviderServer) {
     let before = mail.provider.ledger().requests.len();
     let mails = || mail.provider.ledger().requests.len() - before;
@@ -80,22 +80,18 @@ async fn resolve_a_call_that_stays_unknown(stack: &Stack, tool: &Tool<'_>, site:
         assert!(site.get(page).await.text().await.unwrap().contains("did not carry out the call of 20"), "{page}");
     }
 
-    let not_executed = async || site.form("/trace?event=twice", "resolve").await + "&status=200&executed=false";
-    let form = not_executed().await;
-    assert!(post("/resolve", &form).await.contains("resolve: 1 of 1"));
-    lose(2).await;
-    assert!(post("/resolve", &form).await.contains("failed again or was edited"));
-    let asked = post("/resolve", &not_executed().await).await;
-    assert!(asked.contains("resolved an earlier call of this event") && !asked.contains("1 of 1"), "{asked}");
-    assert!(post("/resolve", &hidden_fields(&asked, "resolve")).await.contains("resolve: 1 of 1"));
-    lose(3).await;
-    assert!(post("/resolve", &hidden_fields(&asked, "resolve")).await.contains("failed again or was edited"));
+    let shown_form = async || site.form("/trace?event=twice", "resolve").await + "&status=200";
+    for sent in [2, 3] {
+        let form = shown_form().await + "&executed=false";
+        assert!(post("/resolve", &form).await.contains("resolve: 1 of 1"));
+        lose(sent).await;
+        assert!(post("/resolve", &form).await.contains("failed again or was edited"));
+    }
 
-    let form = format!("{}&verb=executed&{UNTOUCHED}", site.select("/quarantine", &["twice"]).await);
-    let asked = post("/selection", &form).await;
-    assert!(asked.contains("resolved an earlier call of this event") && !asked.contains("1 of 1"), "{asked}");
-    assert!(post("/selection", &format!("{form}&warned_of=1")).await.contains("Nothing was resolved yet"));
-    assert!(post("/selection", &hidden_fields(&asked, "selection")).await.contains("resolve: 1 of 1"));
+    let form = format!("{}&verb=not_executed&{UNTOUCHED}", site.select("/quarantine", &["twice"]).await);
+    let refused = post("/selection", &form).await;
+    assert!(refused.contains("names no call") && !refused.contains("1 of 1"), "{refused}");
+    assert!(post("/resolve", &(shown_form().await + "&executed=true")).await.contains("resolve: 1 of 1"));
     wait_for_row(stack, "twice", "notification applied").await;
     assert_eq!(mails(), 3);
 }

@@ -16,7 +16,7 @@ include!("../../../../tests/docs/first_call_sample.rs");
 
 /// In single quotes, a shell would remove the apostrophes and expand the variable.
 const FINAL_BODY: &str = "{\"status\": \"succeeded\", \"payer\": \"O'Neil-$HOME-D'Arcy\"}\n";
-const CAUTION: &str = "never for a pending or empty response";
+const CAUTION: &str = "never for a pending response";
 
 #[derive(serde::Serialize, serde::Deserialize)]
 struct OrderPlaced {
@@ -51,16 +51,25 @@ pub(crate) async fn the_printed_choice_books_a_pending_payment_without_a_second_
 
         let shown = tool.text(&["trace", order]);
         let choices = Vec::from_iter(shown.lines().filter(|line| line.contains("oncebox quarantine resolve")));
-        let [choice, refused] = choices[..] else { panic!("{shown}") };
-        assert!(choice.contains(&format!("--executed --status {status} ")) && refused.contains("--refused"), "{shown}");
+        let (choice, offers_refusal) = (choices[0], !body.is_empty());
+        assert!(choice.contains(&format!("--executed --status {status} ")), "{shown}");
         let json = tool.json(&["trace", order]).1.to_string();
-        assert!(json.contains("--refused") && json.contains(CAUTION) && !json.contains("--executed"), "{json}");
+        assert!(!json.contains("--executed"), "{json}");
         let not_executed = tool.run(&["quarantine", "resolve", order, "--not-executed", "--yes"]);
-        let error = String::from_utf8_lossy(&not_executed.stderr);
-        assert!(Vec::from_iter(error.split_whitespace()).join(" ").contains(CAUTION), "{error}");
+        for told in [&shown, &json, &String::from_utf8(not_executed.stderr).unwrap()] {
+            let words = Vec::from_iter(told.split_whitespace()).join(" ");
+            assert_eq!([words.contains("--refused"), words.contains(CAUTION)], [offers_refusal; 2], "{told}");
+        }
 
         let call = async || stack.item("pending-calls", ["pk", &format!("notification#shop#{order}")]).await;
         let stored = call().await;
+        for answer in ["--executed"].into_iter().chain(body.is_empty().then_some("--refused")) {
+            let refused = tool.run(&["quarantine", "resolve", order, answer, "--yes"]);
+            assert!(
+                refused.status.code() == Some(2) && format!("{refused:?}").contains("nothing was done"),
+                "{refused:?}"
+            );
+        }
         for flags in ["", "--yes"] {
             let unchanged = tool.paste(choice, flags);
             let error = String::from_utf8_lossy(&unchanged.stderr);

@@ -115,7 +115,9 @@ async fn each_case_is_explained_and_repaired_with_two_commands() {
     let repeated = tool.run(&["quarantine", "resolve", "unknown", "--not-executed", "--yes"]);
     assert_eq!(repeated.status.code(), Some(2));
     assert!(String::from_utf8(repeated.stderr).unwrap().contains("carried out the call with status 202"));
-    let (status, resolved) = tool.json(&["quarantine", "resolve", "unknown", "--executed", "--yes"]);
+    let erasing = tool.run(&["quarantine", "resolve", "unknown", "--executed", "--yes"]);
+    assert!(String::from_utf8(erasing.stderr).unwrap().contains("oncebox quarantine redrive unknown"));
+    let (status, resolved) = tool.json(&["quarantine", "redrive", "unknown", "--yes"]);
     assert_eq!((status, &resolved["done"]), (0, &json!(1)));
     wait_for(&tool, "unknown", "notification applied").await;
     assert_eq!(mail.provider.ledger().requests.len(), 1);
@@ -160,7 +162,7 @@ async fn unusual_messages_are_repaired_or_refused() {
         calls::an_event_that_an_edit_removes_is_not_called_for_a_copy(stack, tool).boxed_local(),
         calls::an_event_can_be_edited_once_its_call_is_known_to_have_failed(stack, tool).boxed_local(),
         calls::the_advice_for_failed_effects_stops_a_copy_and_keeps_the_key(stack, tool).boxed_local(),
-        calls::a_resolution_warns_of_a_call_that_has_followed_an_earlier_one(stack, tool).boxed_local(),
+        calls::a_repeated_resolution_does_not_end_the_next_call(stack, tool).boxed_local(),
         calls::a_stored_refusal_is_sent_again(stack, tool).boxed_local(),
         calls::an_old_message_without_a_time_is_redriven_only_on_request(stack, tool).boxed_local(),
         calls::an_id_of_two_sources_resolves_neither_call(stack, tool).boxed_local(),

@@ -14,6 +14,7 @@ use super::body;
 use super::done::Done;
 use super::message::{TIMEOUT, not_in_quarantine, pending_call};
 use super::origin::owners;
+use super::resolve::naming;
 use crate::aws::Aws;
 use crate::commands::operator::{Operator, Writing};
 use crate::deployment::system::System;
@@ -69,7 +70,7 @@ pub(crate) async fn edit(
         let problem = format!("{} may have carried out the call of the event that failed", call.provider);
         let state = call.state(aws.database.now());
         if !summary.has_several_events() || state == CallState::InProgress {
-            let remedy = remedy_for_call(system, &arguments.event, &message.owner, state);
+            let remedy = remedy_for_call(system, &arguments.event, &message.owner, call, state);
             return Err(Failure::Usage(text!("{problem}, so its id and data cannot be edited; ") + remedy));
         }
         operator
@@ -174,10 +175,10 @@ async fn lost_call(
 }
 
 /// Says what to do about a call that prevents the edit of its event.
-fn remedy_for_call(system: &System, event: &str, consumer: &str, state: CallState) -> Text {
+fn remedy_for_call(system: &System, event: &str, consumer: &str, call: &PendingCall, state: CallState) -> Text {
     if state == CallState::Unconfirmed {
         let resolve = Suggest::ResolveWithoutRedrive.of(event, &system.scope);
-        text!("ask it, and if it did not, first type: ") + resolve.option("consumer", consumer)
+        text!("ask it, and if it did not, first type: ") + resolve.option("consumer", consumer).options(naming(call))
     } else {
         text!("see what to do with: ") + Suggest::Trace.of(event, &system.scope)
     }

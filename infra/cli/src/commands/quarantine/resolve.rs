@@ -5,19 +5,21 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
+use jiff::Timestamp;
 use oncebox::http::Response;
 use oncebox::operations::{Entry, PendingCall, PendingCallError, PendingCalls, Quarantine, Resolution};
 use oncebox::time::Deadline;
 
-use super::done::{Done, EventName};
+use super::done::Done;
 use super::edit::read_body;
 use super::message::{TIMEOUT, pending_call, redrive, replay_for};
 use super::origin::check_origin;
 use crate::aws::Aws;
+use crate::commands::events;
 use crate::commands::operator::{Operator, Writing};
 use crate::deployment::system::System;
 use crate::failure::Failure;
-use crate::shell::Suggest;
+use crate::shell::{Options, Suggest};
 use crate::tables::audit;
 use crate::tables::quarantined;
 use crate::text::{Text, text};
@@ -25,6 +27,7 @@ use crate::wording::{NEVER_IF_PENDING, call_of, time};
 
 /// The most that the library stores of a response, so that it fits into one row with its request.
 const MAX_BODY_BYTES: usize = 128 * 1024;
+const DEFAULT_STATUS: u16 = 200;
 
 #[derive(Debug, Clone, Args)]
 #[command(group = ArgGroup::new("answer").required(true).args(["executed", "not_executed", "refused"]))]
@@ -32,6 +35,9 @@ pub(crate) struct Resolve {
     /// The id of the event
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(crate) event: String,
+    /// The start of the call, as `trace` prints it. Needed after an earlier resolution of the event
+    #[arg(long, value_name = "TIME", value_parser = events::time)]
+    pub(crate) call: Option<Timestamp>,
     /// The provider carried out the call
     #[arg(long)]
     pub(crate) executed: bool,
@@ -41,9 +47,9 @@ pub(crate) struct Resolve {
     /// The stored response is a refusal, such as status 200 with an error in its body, so erase it and send a new request
     #[arg(long, conflicts_with_all = ["status", "body"])]
     pub(crate) refused: bool,
-    /// The HTTP status of the provider's response
-    #[arg(long, default_value_t = 200)]
-    pub(crate) status: u16,
+    /// The HTTP status of the provider's response [default: 200]
+    #[arg(long)]
+    pub(crate) status: Option<u16>,
     /// The body of the provider's response, or the output of a call through a client as JSON, if the handler needs it
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) body: String,
@@ -73,15 +79,6 @@ struct CallToResolve {
     entries: Vec<(String, Quarantine, Entry)>,
 }
 
-/// What the page needs for its question about a call.
-pub(crate) struct Preview {
-    /// Epoch milliseconds, which also tell the calls of one event apart.
-    pub(crate) started_at: i64,
-    pub(crate) warning: Option<Text>,
-    /// Whether the call has a response, as after a resolution without a redrive.
-    pub(crate) is_answered: bool,
-}
-
 /// Records what a provider did with a call, and redrives the message.
 pub(crate) async fn resolve(
     aws: &Aws,
@@ -94,18 +91,14 @@ pub(crate) async fn resolve(
         None => arguments.body.clone(),
     };
     let found = find_call(aws, system, &arguments.event, arguments.consumer.as_deref()).await?;
-    let warning = warn_of_new_call(aws, &found).await?;
+    check_named_call(aws, system, arguments, &found).await?;
     let (question, resolution) = decide(system, arguments, &found, body)?;
-    let CallToResolve { owner, calls, call, entries } = found;
+    let CallToResolve { calls, call, entries, .. } = found;
     call.check_resolution(&resolution, aws.database.now())
         .map_err(|error| Failure::Failed(error.to_string().into()))?;
 
     let selected = entries.len();
     let mut done = Done { action: "resolve", selected, is_dry_run: arguments.writing.dry_run, ..Done::default() };
-    if let Some(warning) = warning {
-        operator.tell(&(text!("Warning: ") + &warning));
-        done.warnings.add(&owner, warning, EventName::new(&arguments.event, &arguments.event));
-    }
     if !arguments.writing.proceed(operator, &question)? {
         return Ok(done);
     }
@@ -140,42 +133,54 @@ pub(crate) async fn resolve(
     Ok(done)
 }
 
-/// Returns what a question about the event's call must say, and changes nothing.
+/// Returns the call that a resolution of the event would be about.
 pub(crate) async fn preview(
     aws: &Aws,
     system: &System,
     event: &str,
     consumer: Option<&str>,
-) -> Result<Preview, Failure> {
-    let found = find_call(aws, system, event, consumer).await?;
-    let is_answered = found.call.response.is_some();
-    Ok(Preview { started_at: found.call.started_at, is_answered, warning: warn_of_new_call(aws, &found).await? })
+) -> Result<PendingCall, Failure> {
+    Ok(find_call(aws, system, event, consumer).await?.call)
 }
 
-/// Returns a warning if the call has followed an earlier resolution. The operator may have asked the provider before this call.
-async fn warn_of_new_call(
+/// Returns the option that binds a resolution to this call.
+pub(crate) fn naming(call: &PendingCall) -> Options {
+    Options::NONE.with_each("call", Timestamp::from_millisecond(call.started_at).ok())
+}
+
+/// Returns whether the stored response shows no refusal, although a handler can have failed on it.
+pub(crate) fn is_empty_success(call: &PendingCall) -> bool {
+    call.response.as_ref().is_some_and(|response| response.is_success() && response.body().trim_ascii().is_empty())
+}
+
+/// Refuses an answer that can be about another call, because each resolution can be followed by a new one.
+async fn check_named_call(
     aws: &Aws,
+    system: &System,
+    arguments: &Resolve,
     CallToResolve { call, entries, .. }: &CallToResolve,
-) -> Result<Option<Text>, Failure> {
+) -> Result<(), Failure> {
     // All entries have the same partition key, and so the same records.
-    let Some((table, _, entry)) = entries.first() else { return Ok(None) };
-    // The consumer has measured both times. The time of the record itself is that of an operator's machine.
-    let failure_before = |action: &audit::Action| {
-        let cause = action.cause.as_ref().filter(|_| action.name.starts_with("resolve"))?;
-        Some(cause.failed_at).filter(|failed_at| *failed_at < call.started_at)
+    let problem = match (arguments.call.map(Timestamp::as_millisecond), entries.first()) {
+        (Some(named), _) if named != call.started_at => format!("the event does not wait for {}", call_of(named)),
+        (None, Some((table, _, entry))) => {
+            let actions = audit::find(aws, table, &entry.key.pk).await?;
+            let Some(audit::Action { user, at, .. }) = actions.iter().rfind(|one| one.name.starts_with("resolve"))
+            else {
+                return Ok(());
+            };
+            format!("{user} resolved a call of this event at {} UTC, and this answer names no call", time(*at))
+        }
+        _ => return Ok(()),
     };
-    // If two operators have answered for the same failure, the second was refused. `max_by_key` takes the last of equal ones.
-    let actions = audit::find(aws, table, &entry.key.pk).await?.into_iter().rev();
-    let earlier = actions.filter(|action| failure_before(action).is_some()).max_by_key(failure_before);
-    Ok(earlier.map(|audit::Action { user, at, .. }| {
-        text!(
-            "{user} resolved an earlier call of this event at {} UTC, and {} is a new one. What the provider said \
-             before does not cover it, so ask {} again.",
-            time(at),
-            call_of(call.started_at),
-            call.provider,
-        )
-    }))
+    let advice = text!("ask {} about {}, and then follow", call.provider, call_of(call.started_at));
+    Err(refusal(system, arguments, text!("{problem}; ") + advice))
+}
+
+/// Returns a refusal that ends with the command which prints the possible resolutions.
+fn refusal(system: &System, arguments: &Resolve, problem: Text) -> Failure {
+    let trace = Suggest::Trace.of(&arguments.event, &system.scope);
+    Failure::Usage(text!("nothing was done, because ") + problem + ": " + trace)
 }
 
 /// Returns the only call that the event's messages have started.
@@ -216,29 +221,47 @@ fn decide(
 ) -> Result<(String, Resolution), Failure> {
     let CallToResolve { owner, call, .. } = found;
     let (provider, the_call) = (&call.provider, call_of(call.started_at));
-    if arguments.executed {
-        let response = Response::new(arguments.status, body);
-        let response =
-            arguments.header.iter().fold(response, |response, (name, value)| response.with_header(name, value));
-        let question = format!("{provider} carried out {the_call} with status {}?", arguments.status);
-        Ok((question, Resolution::Executed(response)))
-    } else if arguments.refused {
-        let question = format!("{provider} refused {the_call} and did nothing, and {owner} may send it again?");
-        Ok((question, Resolution::Refused))
-    } else if let Some(response) = &call.response {
+    let refuse = |problem: &str| Err(refusal(system, arguments, text!("{problem}; see what to do with")));
+    let redrive = Suggest::Redrive.of(&arguments.event, &system.scope).option("consumer", owner);
+    let keep_response = text!("to process the event with the stored response, type: ") + redrive;
+
+    match &call.response {
+        Some(_) if arguments.executed && arguments.status.is_none() && body.is_empty() => Err(Failure::Usage(
+            text!("nothing was done, because the call has a response; to replace it, add --status or --file; ")
+                + keep_response,
+        )),
+        _ if arguments.executed => {
+            let status = arguments.status.unwrap_or(DEFAULT_STATUS);
+            let question = format!("{provider} carried out {the_call} with status {status}?");
+            let response = Response::new(status, body);
+            let response =
+                arguments.header.iter().fold(response, |response, (name, value)| response.with_header(name, value));
+            Ok((question, Resolution::Executed(response)))
+        }
+        None if arguments.refused => refuse("the call has no stored response that could be a refusal"),
+        Some(_) if arguments.refused && arguments.call.is_none() && is_empty_success(call) => {
+            refuse("the stored response is a success without a body, so a new request can pay twice")
+        }
+        Some(_) if arguments.refused => {
+            let question = format!("{provider} refused {the_call} and did nothing, and {owner} may send it again?");
+            Ok((question, Resolution::Refused))
+        }
         // Perhaps a colleague has resolved it.
-        let redrive = Suggest::Redrive.of(&arguments.event, &system.scope).option("consumer", owner);
-        Err(Failure::Usage(
-            text!(
-                "{} carried out the call with status {}, so it is not sent again; if that response is a refusal, use --refused \
-                 instead of --not-executed, but {NEVER_IF_PENDING}; to process the event with this response, type: ",
-                call.provider,
-                response.status(),
-            ) + redrive,
-        ))
-    } else {
-        let question = format!("{provider} did not carry out {the_call}, and {owner} may send it?");
-        Ok((question, Resolution::NotExecuted))
+        Some(response) => {
+            let status = response.status();
+            let mut problem = text!("{provider} carried out the call with status {status}, so it is not sent again; ");
+            if !is_empty_success(call) {
+                problem = problem
+                    + text!(
+                        "if that response is a refusal, use --refused instead of --not-executed, but {NEVER_IF_PENDING}; "
+                    );
+            }
+            Err(Failure::Usage(problem + keep_response))
+        }
+        None => {
+            let question = format!("{provider} did not carry out {the_call}, and {owner} may send it?");
+            Ok((question, Resolution::NotExecuted))
+        }
     }
 }
 

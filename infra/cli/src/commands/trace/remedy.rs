@@ -10,6 +10,7 @@ use oncebox::operations::{Advice, PendingCall, Summary};
 use oncebox::quarantine::Reason;
 
 use crate::aws::address::Address;
+use crate::commands::quarantine::resolve::{is_empty_success, naming};
 use crate::commands::repair::{Conditional, save_and_remove};
 use crate::deployment::system::{Function, Setting, System};
 use crate::shell::{Command, Options, Suggest, quoted};
@@ -23,7 +24,7 @@ const ONLY_NOT_FINAL: &str = "only if the response is pending or empty, ask the 
                               add the file's path after --file, and change --status if the final answer has another status; \
                               for a call through a client, the body is the call's output as JSON";
 const ONLY_A_REFUSAL: &str = "send a new request, but only if the response is a refusal, and the provider has confirmed that it \
-                              has done nothing; never for a pending or empty response";
+                              has done nothing; never for a pending response";
 const DISCARDED_BEFORE: &str = "discarded before, so its effect may have been made by hand";
 const APPLIED_AFTER_EDIT: &str = "applied after an edit";
 const EDIT_IS_OBSOLETE: &str = "the edited message has no other event that must be applied";
@@ -127,6 +128,7 @@ impl Remedy<'_> {
     /// Returns how to follow the advice about a call, or `None` if the message is repaired like any other.
     fn for_call(&self) -> Option<Vec<Text>> {
         let (call, advice) = self.call?;
+        let resolve = |kind| self.command(kind).options(naming(call));
         Some(match advice {
             Advice::Wait => {
                 vec![text!("a delivery can be sending the request until {}; look again then", time(call.lease_until))]
@@ -135,16 +137,22 @@ impl Remedy<'_> {
                 question(call).into(),
                 Text::either(
                     "it did, so record that, with the status of its response, and its body in a --file if the handler reads it",
-                ) + self.command(Suggest::ResolveExecuted),
-                Text::or("it did not, so send the request") + self.command(Suggest::ResolveNotExecuted),
+                ) + resolve(Suggest::ResolveExecuted),
+                Text::or("it did not, so send the request") + resolve(Suggest::ResolveNotExecuted),
             ],
-            Advice::RedriveOrDiscard => vec![
-                "the call has a response, but its effects are missing:".into(),
-                Text::either("fix the cause of the error, and send the message back") + self.command(Suggest::Redrive),
-                Text::or(ONLY_NOT_FINAL) + self.replace_response(call),
-                Text::or(ONLY_A_REFUSAL) + self.command(Suggest::ResolveRefused),
-                text!("to write the effects by hand instead, {}", self.order_by_hand()),
-            ],
+            Advice::RedriveOrDiscard => {
+                let mut next = vec![
+                    "the call has a response, but its effects are missing:".into(),
+                    Text::either("fix the cause of the error, and send the message back")
+                        + self.command(Suggest::Redrive),
+                    Text::or(ONLY_NOT_FINAL) + self.replace_response(call),
+                ];
+                next.extend(
+                    (!is_empty_success(call)).then(|| Text::or(ONLY_A_REFUSAL) + resolve(Suggest::ResolveRefused)),
+                );
+                next.push(text!("to write the effects by hand instead, {}", self.order_by_hand()));
+                next
+            }
             Advice::Discard if !self.history.has_several_events => {
                 self.save_and_discard("this is a copy of an event that was discarded, so remove it too")
             }
@@ -159,7 +167,7 @@ impl Remedy<'_> {
     fn replace_response(&self, call: &PendingCall) -> Command {
         let status = call.response.as_ref().map(Response::status);
         let answer = Options::NONE.with_flag("executed", true).with_each("status", status);
-        self.command(Suggest::Resolve).options(answer).open_option("file")
+        self.command(Suggest::Resolve).options(naming(call)).options(answer).open_option("file")
     }
 
     /// Returns what follows from a person's earlier discard or edit.

@@ -10,15 +10,12 @@ use crate::commands::quarantine::message::{LATER_COPY, NO_HANDLER_RUNS, ONLY_COP
 use crate::commands::report::Report;
 use crate::commands::switch::Switched;
 use crate::shell::{Command, Options, Suggest};
-use crate::text::Text;
-use crate::ui::request::{Picked, PickedVerb, Resolution};
 use crate::wording::{CAN_BE_OVERTAKEN, REFUSED_FINAL_DISCARD, call_of, count, printable};
 
 /// The script replaces this in a question with what the person has selected.
 pub(super) const SELECTED: &str = "{selected}";
 /// Messages that a question names. The script has the same limit.
 const MAX_NAMED: usize = 3;
-const SELECTED_CALLS: &str = "the latest call of each selected message";
 const BOTH_DISCARDS: &str = "Only a final discard stops later copies. \
                              Both kinds cover all unfinished events of a message. \
                              Before you apply an event by hand, save its body, and then make a final discard.";
@@ -56,6 +53,7 @@ pub(super) fn of_message(
                 input type="hidden" name="event" value=(event);
                 input type="hidden" name="consumer" value=(consumer);
                 input type="hidden" name="shown" value=(fingerprint);
+                input type="hidden" name="call" value=[open_call];
                 (response())
                 button name="executed" value="true" data-confirm=(resolve_question(&call, true)) { "The call was carried out" }
                 button name="executed" value="false" data-confirm=(resolve_question(&call, false)) { "The call was not carried out" }
@@ -143,50 +141,6 @@ fn resolve_question(call: &str, is_executed: bool) -> String {
     } else {
         format!("Has the provider confirmed that it did not carry out {call}? The request is then sent again.")
     }
-}
-
-/// Shows the warning about a call, and asks again.
-pub(in crate::ui) fn resolve_again(form: &Resolution, started_at: i64, warning: &Text) -> Markup {
-    let fields = html! {
-        input type="hidden" name="event" value=(form.event);
-        input type="hidden" name="consumer" value=(form.consumer);
-        input type="hidden" name="shown" value=(form.shown);
-        input type="hidden" name="executed" value=(form.executed);
-        input type="hidden" name="status" value=(form.status);
-        input type="hidden" name="response" value=(form.response);
-        input type="hidden" name="warned_of" value=(started_at);
-    };
-    let question = resolve_question(&call_of(started_at), form.executed);
-    ask_again(&[(form.event.clone(), warning.clone())], &question, "resolve", fields)
-}
-
-/// Shows the warnings about the selected calls, and asks again.
-pub(in crate::ui) fn resolve_picked_again(form: &Picked, warnings: &[(String, Text)], fingerprint: u64) -> Markup {
-    let is_executed = form.verb == PickedVerb::Executed;
-    let fields = html! {
-        input type="hidden" name="list" value=(form.list);
-        @for row in form.rows.keys() { input type="hidden" name=(row) value="on"; }
-        input type="hidden" name="verb" value=(if is_executed { "executed" } else { "not_executed" });
-        input type="hidden" name="find" value="";
-        input type="hidden" name="replacement" value="";
-        input type="hidden" name="status" value=(form.status);
-        input type="hidden" name="response" value=(form.response);
-        input type="hidden" name="warned_of" value=(fingerprint);
-    };
-    ask_again(warnings, &resolve_question(SELECTED_CALLS, is_executed), "selection", fields)
-}
-
-fn ask_again(warnings: &[(String, Text)], question: &str, action: &str, fields: Markup) -> Markup {
-    let details = html! {
-        @for (event, warning) in warnings { p { strong { "Warning for " } (trace_link(event)) ": " (printable(warning)) } }
-        p { (question) }
-        form.fields method="post" action=(action) {
-            (fields)
-            button.danger { "The provider has confirmed it" }
-            a.button href="quarantine" { "Cancel" }
-        }
-    };
-    banner(Tone::Warning, "Nothing was resolved yet", details)
 }
 
 fn discard(label: &str, messages: &str) -> Markup {

@@ -18,7 +18,7 @@ const QUEUE: &str = "arn:aws:sqs:r:1:billing";
 pub(super) const PROPERTIES: [Property; 8] = [
     ("owner", &["consumer", "without inbox", "other language", "relay"]),
     ("events", &["one", "several", "several in another copy", "none"]),
-    ("call", &["none", "being sent", "unconfirmed", "unconfirmed with key", "answered", "discarded"]),
+    ("call", &["none", "being sent", "unconfirmed", "unconfirmed with key", "answered", "empty success", "discarded"]),
     ("inbox", &["no row", "applied", "applied since", "final discard"]),
     ("discarded before", &["no", "yes"]),
     ("edit", &["none", "awaits redrive", "redriven"]),
@@ -118,7 +118,14 @@ async fn pending_call(state: &str) -> Option<PendingCall> {
         "none" => return None,
         "being sent" => item([("lease_until", number(30_000))]),
         "unconfirmed with key" => item([("key_header", text("Idempotency-Key"))]),
-        "answered" => item([("response_status", number(200)), ("response_truncated", AttributeValue::Bool(false))]),
+        "answered" => item([
+            ("response_status", number(200)),
+            ("response_truncated", AttributeValue::Bool(false)),
+            ("response_body", AttributeValue::B(b"{}".to_vec().into())),
+        ]),
+        "empty success" => {
+            item([("response_status", number(200)), ("response_truncated", AttributeValue::Bool(false))])
+        }
         "discarded" => item([("discarded_at", number(0))]),
         _ => item([("last_error", text("timeout"))]),
     };

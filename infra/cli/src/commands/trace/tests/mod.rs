@@ -32,11 +32,15 @@ async fn the_advice_for_a_quarantined_message_is_as_stored() {
 #[tokio::test]
 async fn the_advice_for_every_quarantined_message_is_safe_to_follow() {
     for one in advise_all().await {
-        let (state @ [_, events, _, inbox, ..], shown) = (one.state, one.shown());
+        let (state @ [_, events, call, inbox, ..], shown) = (one.state, one.shown());
         let check = |holds: bool, rule: &str| assert!(holds, "{rule}\n{state:?}\n{shown}");
         check(!shown.contains("retrie") && !shown.contains("by itself"), "what has ended is not called retried");
         check(!shown.contains("replay"), "no replay is promised, because the event may not be kept");
         check(!shown.contains(" # "), "no command has a comment");
+
+        let mut resolutions = shown.lines().filter(|line| line.contains("oncebox quarantine resolve"));
+        check(resolutions.all(|line| line.contains(" --call ")), "a resolution names its call");
+        check(call != "empty success" || !shown.contains("--refused"), "an empty success is no refusal");
 
         // A person follows only one section.
         for section in shown.split("Only if").flat_map(|part| part.split("Next:")) {
