@@ -228,8 +228,7 @@ Examples:
   Remove some messages of a list:
     oncebox quarantine discard list-3f9a2c --contains test@example.com
 
-To apply an event by hand, first save its body, and discard it with --final.
-Without --consumer, an event's id selects its messages of every consumer.")]
+To apply an event by hand, first save its body, and discard it with --final.")]
     Discard {
         #[command(flatten)]
         targets: Targets,

@@ -199,13 +199,14 @@ pub(crate) async fn a_call_is_kept_until_its_last_message_is_discarded(stack: &S
     assert_eq!(tool.json(&["quarantine", "discard", "copied", "--yes"]).1["done"], 1);
 }
 
+fn with_lists(consumer: Builder) -> Builder {
+    consumer.decode(decode::with(|message| {
+        let event = |id| Envelope::new("order-api", id, "Paid", &json!({"account": "a"}));
+        Ok(message.body().split(',').map(event).collect::<Result<Vec<_>, _>>()?)
+    }))
+}
+
 pub(crate) async fn an_event_that_an_edit_removes_is_not_called_for_a_copy(stack: &Stack, tool: &Tool<'_>) {
-    let with_lists = |consumer: Builder| {
-        consumer.decode(decode::with(|message| {
-            let event = |id| Envelope::new("order-api", id, "Paid", &json!({"account": "a"}));
-            Ok(message.body().split(',').map(event).collect::<Result<Vec<_>, _>>()?)
-        }))
-    };
     assert_eq!(deliver_body(stack, "first,second", with_lists).await, "unknown");
     let file = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("message-without-its-first-event");
     std::fs::write(&file, "second").unwrap();
@@ -213,4 +214,22 @@ pub(crate) async fn an_event_that_an_edit_removes_is_not_called_for_a_copy(stack
     assert_eq!(tool.json(&["quarantine", "redrive", "first", "--yes"]).1["done"], 1);
     assert_eq!(deliver_body(stack, "first", with_lists).await, "permanent");
     assert_eq!(deliver_body(stack, "second", with_lists).await, "unknown");
+}
+
+pub(crate) async fn a_message_with_several_events_is_discarded_only_by_its_own_id(stack: &Stack, tool: &Tool<'_>) {
+    assert_eq!(deliver_body(stack, "one,other", with_lists).await, "unknown");
+    let before = stack.items("quarantine").await;
+    let [_, refused] = ["--final --yes", "--yes"].map(|flags| {
+        let refused = tool.paste("oncebox quarantine discard order-api#one --consumer notification", flags);
+        assert_refused(&refused, "only one event of the message m-1");
+        String::from_utf8(refused.stderr).unwrap()
+    });
+    assert!(stack.items("quarantine").await == before);
+    assert!(printed(tool, "one", "--final").contains("discard m-1 "));
+
+    let commands = Vec::from_iter(refused.lines().map(str::trim).filter(|line| line.starts_with("oncebox ")));
+    let [save, discard] = commands[..] else { panic!("{refused}") };
+    assert!(String::from_utf8_lossy(&tool.paste(save, "").stdout).contains("one,other"), "{refused}");
+    assert!(tool.paste(discard, "--yes").status.success());
+    assert_eq!(tool.json(&["quarantine", "list"]).1["total"], 0);
 }

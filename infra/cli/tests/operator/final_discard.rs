@@ -62,6 +62,7 @@ async fn a_final_discard_stops_every_copy_or_leaves_the_message() {
     create_stock(&stack).await;
 
     the_advised_command_stops_a_copy_and_can_be_repeated(&stack, &tool).await;
+    an_event_is_discarded_at_one_consumer_at_a_time(&stack, &tool).await;
     a_plain_discard_never_counts_as_final(&stack, &tool).await;
     a_call_is_named_before_the_question(&stack, &tool, &mail).await;
     an_applied_or_edited_message_stays(&stack, &tool).await;
@@ -95,6 +96,51 @@ async fn the_advised_command_stops_a_copy_and_can_be_repeated(stack: &Stack, too
         let output = tool.run(&[&["quarantine", "discard", "--final", "--yes"], targets].concat());
         assert!(output.status.code() == Some(status) && format!("{output:?}").contains("do not apply it by hand yet"));
     }
+}
+
+async fn an_event_is_discarded_at_one_consumer_at_a_time(stack: &Stack, tool: &Tool<'_>) {
+    let event = json!({
+        "specversion": "1.0", "id": "both", "source": "order-api", "type": "OrderPlaced", "subject": "order-both",
+        "aggregatetype": "Order", "sequence": "1",
+        "data": {"order_id": "order-both", "account_id": "both", "sku": "pen", "quantity": 1, "amount_cents": 100}
+    });
+    let send_to_billing = async || {
+        let message = stack.sqs.send_message().queue_url(stack.name(["queues", "billing"]));
+        message.message_body(event.to_string()).send().await.unwrap();
+        stack.wait_for_empty_queue("billing").await;
+    };
+    send_to_billing().await;
+    wait_for_row(stack, "both", "billing quarantined").await;
+    create_account(stack, "both").await;
+
+    // As if inventory had rejected the event too.
+    let is_message = |row: &Item| row["pk"] == text("billing#order-api#both");
+    let mut row = stack.items("quarantine").await.into_iter().find(is_message).unwrap();
+    let queue = stack.name(["queues", "inventory"]);
+    let queue = format!("arn:aws:sqs:us-east-1:000000000000:{}", queue.rsplit('/').next().unwrap());
+    row.extend(item([
+        ("pk", text("inventory#order-api#both")),
+        ("owner", text("inventory")),
+        ("received_from", text(queue)),
+    ]));
+    put(stack, "quarantine", row).await;
+
+    for flags in ["--yes", "--final --yes"] {
+        let refused = tool.paste("oncebox quarantine discard both", flags);
+        assert!(
+            refused.status.code() == Some(2) && format!("{refused:?}").contains("oncebox trace both"),
+            "{refused:?}"
+        );
+    }
+    assert_eq!(messages(tool), 2);
+
+    let advice = tool.text(&["trace", "both"]);
+    for step in ["discard both --consumer billing --final", "redrive both --consumer inventory"] {
+        assert_eq!(tool.json(&[advised(&advice, step), vec!["--yes"]].concat()).1["done"], 1, "{step}");
+    }
+    wait_for_row(stack, "both", "inventory applied").await;
+    send_to_billing().await;
+    assert!(!is_charged(stack, "both").await && messages(tool) == 0);
 }
 
 async fn a_plain_discard_never_counts_as_final(stack: &Stack, tool: &Tool<'_>) {

@@ -160,6 +160,7 @@ async fn unusual_messages_are_repaired_or_refused() {
         calls::a_call_is_kept_until_its_last_message_is_discarded(stack, tool).boxed_local(),
         calls::the_output_of_a_resolved_call_reaches_its_effects(stack, tool).boxed_local(),
         calls::an_event_that_an_edit_removes_is_not_called_for_a_copy(stack, tool).boxed_local(),
+        calls::a_message_with_several_events_is_discarded_only_by_its_own_id(stack, tool).boxed_local(),
         calls::an_event_can_be_edited_once_its_call_is_known_to_have_failed(stack, tool).boxed_local(),
         calls::the_advice_for_failed_effects_stops_a_copy_and_keeps_the_key(stack, tool).boxed_local(),
         calls::a_repeated_resolution_does_not_end_the_next_call(stack, tool).boxed_local(),

@@ -136,7 +136,7 @@ async fn after_a_final_discard_a_trace_asks_for_the_source() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_final_discard_shows_people_the_sources_and_json_only_the_ids() {
-    let (aws, command) = (delivered(SALES).await, "quarantine discard s2 --final --dry-run");
+    let (aws, command) = (delivered(SALES).await, "quarantine discard m-1 --final --dry-run");
     let (_, told) = aws.tell(command);
     assert!(told.contains("2 events: /tills#s2, /tills#s4"), "{told}");
     assert_eq!(aws.ask(command).1["warnings"].as_object().unwrap().values().next(), Some(&json!(REJECTED)));
@@ -151,7 +151,7 @@ async fn a_final_discard_shows_people_the_sources_and_json_only_the_ids() {
 async fn each_discard_of_several_events_says_what_it_covers_and_nothing_forbids_it() {
     let (several, single) = (delivered(SALES).await, delivered("s2").await);
     for (command, discards) in
-        [("trace s2", 2), ("quarantine list", 2), ("quarantine discard s2", 1), ("quarantine show s2", 0)]
+        [("trace s2", 2), ("quarantine list", 2), ("quarantine discard m-1", 1), ("quarantine show s2", 0)]
     {
         let (_, told) = several.tell(command);
         assert!(

@@ -43,7 +43,7 @@ pub(crate) async fn act(
     targets: &Targets,
 ) -> Result<Done, Failure> {
     let action = verb.name();
-    let selected = Selected::find(aws, system, targets).await?;
+    let selected = Selected::find(aws, system, targets, verb == Verb::Discard).await?;
     let groups = selected.groups()?;
     let selected_cases = groups.values().sum();
     let mut done = Done { action, selected: selected_cases, is_dry_run: targets.writing.dry_run, ..Done::default() };

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use oncebox::operations::Summary;
 
 use super::filter::{Filter, TextFilter, narrow};
 use super::order::{fifo_in_order, is_standard};
@@ -15,7 +16,7 @@ use crate::failure::Failure;
 use crate::shell::{Command, Options, Suggest};
 use crate::tables::quarantined::{self, Case};
 use crate::text::{Text, text};
-use crate::wording::count;
+use crate::wording::{DISCARD_COVERS_ALL, count};
 
 /// The number of messages for each owner and reason.
 type Groups = BTreeMap<(String, String), usize>;
@@ -54,8 +55,8 @@ pub(super) struct Selected {
 
 impl Selected {
     /// Finds the messages with the given ids and texts.
-    pub(super) async fn find(aws: &Aws, system: &System, targets: &Targets) -> Result<Self, Failure> {
-        let selected = Self::named(aws, system, targets).await?;
+    pub(super) async fn find(aws: &Aws, system: &System, targets: &Targets, is_discard: bool) -> Result<Self, Failure> {
+        let selected = Self::named(aws, system, targets, is_discard.then_some(Suggest::Discard)).await?;
         if targets.text == TextFilter::default() {
             return Ok(selected);
         }
@@ -66,7 +67,7 @@ impl Selected {
     /// Also finds the removed messages that the same command has selected before, so that a final discard can be repeated.
     /// Their texts are gone, so only the earlier list shows that they had matched.
     pub(super) async fn find_again(aws: &Aws, system: &System, targets: &Targets) -> Result<Self, Failure> {
-        let selected = Self::named(aws, system, targets).await?;
+        let selected = Self::named(aws, system, targets, Some(Suggest::FinalDiscard)).await?;
         if targets.text == TextFilter::default() {
             return Ok(selected);
         }
@@ -81,13 +82,16 @@ impl Selected {
         Ok(Self { found: Vec::new(), lists: vec![name], ..selected })
     }
 
-    async fn named(aws: &Aws, system: &System, targets: &Targets) -> Result<Self, Failure> {
+    async fn named(aws: &Aws, system: &System, targets: &Targets, discard: Option<Suggest>) -> Result<Self, Failure> {
         let mut selected = Self { consumer: targets.consumer.clone(), ..Self::default() };
         let (lists, ids): (Vec<&str>, Vec<&str>) =
             targets.targets.iter().map(String::as_str).partition(|target| saved_list::is_list(target));
         selected.lists = lists.into_iter().map(str::to_owned).collect();
         let found = quarantined::find_each(aws, system, &ids, targets.consumer.as_deref()).await?;
         for (id, messages) in ids.into_iter().zip(found) {
+            if let Some(discard) = discard {
+                check_discard(system, id, &messages, discard)?;
+            }
             if messages.is_empty() {
                 selected.missing.push(id.to_owned());
             }
@@ -142,7 +146,33 @@ impl Selected {
     }
 }
 
-/// Says whose messages are selected, because an event's id selects those of every consumer.
+/// Refuses an id whose discard would end more than one event at one consumer.
+fn check_discard(system: &System, id: &str, messages: &[(String, Summary)], discard: Suggest) -> Result<(), Failure> {
+    let owners = BTreeSet::from_iter(messages.iter().map(|(_, message)| message.owner.as_str()));
+    if owners.len() > 1 {
+        let owners = Vec::from_iter(owners).join(" and ");
+        return Err(Failure::Usage(
+            text!("nothing was done, because {owners} have quarantined {id}; add --consumer, as in the steps of: ")
+                + Suggest::Trace.of(id, &system.scope),
+        ));
+    }
+
+    let has_others = |message: &&Summary| message.has_several_events() && message.message_id != id;
+    let Some(Summary { message_id, owner, .. }) = messages.iter().map(|(_, message)| message).find(has_others) else {
+        return Ok(());
+    };
+    let command = |kind: Suggest| kind.of(message_id, &system.scope).option("consumer", owner);
+    Err(Failure::Usage(
+        text!(
+            "nothing was done, because {id} is only one event of the message {message_id}, and {DISCARD_COVERS_ALL}; to give \
+             up only {id}, remove it with an edit; to give up all, first save the output of "
+        ) + command(Suggest::SaveBody).in_backticks()
+            + ", and then type: "
+            + command(discard),
+    ))
+}
+
+/// Says whose messages are selected, because a list or the id of a redrive can select those of several consumers.
 pub(super) fn describe(groups: &Groups) -> Text {
     let parts =
         groups.iter().map(|((owner, reason), number)| format!("{} of {owner} ({reason})", count(*number, "message")));

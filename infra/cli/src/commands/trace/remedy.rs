@@ -53,7 +53,7 @@ pub(super) struct History {
     pub(super) was_edited: bool,
     /// Whether it was not redriven since that edit.
     pub(super) awaits_redrive: bool,
-    /// Whether any message of the event has other events too. A command that names the event selects all of them.
+    /// Whether any message of the event has other events too. A discard must then name its message.
     pub(super) has_several_events: bool,
 }
 
@@ -270,7 +270,9 @@ impl Remedy<'_> {
     }
 
     fn command(&self, kind: Suggest) -> Command {
-        kind.of(self.target, &self.system.scope_of(self.function)).option("consumer", self.function.owner())
+        let names_message = self.history.has_several_events && matches!(kind, Suggest::Discard | Suggest::FinalDiscard);
+        let target = if names_message { self.entry.message_id.as_str() } else { self.target };
+        kind.of(target, &self.system.scope_of(self.function)).option("consumer", self.function.owner())
     }
 }
 

@@ -100,6 +100,7 @@ async fn entry(events: &str, reason: &str, queue: &str) -> Summary {
     let mut row = item([
         ("pk", text("billing#api#e-1")),
         ("sk", text("hash")),
+        ("message_id", text("m-1")),
         ("reason", text(reason)),
         ("detail", text(if events == "several" { SEVERAL_EVENTS } else { "" })),
         ("received_from", text(format!("{QUEUE}{}", if queue == "FIFO" { ".fifo" } else { "" }))),
