@@ -60,6 +60,12 @@ tombstones=$({ echo "$items" && scan "$products"; } | jq --slurp --compact-outpu
   | .[0][] | select(.[$kind] == null and $rows[.[$key] | tostring] == null)
   | {($key): .[$key], ($version): {N: (.[$version].N // 0 | tonumber + 1 | tostring)}}')
 
+# jq rounds larger numbers, and the view would skip a tombstone whose version was rounded down.
+too_long=$(jq --slurp --compact-output --arg key "$key" --arg version "$version" '
+  map(select(.[$version].N | tonumber - 1 | fabs >= 1e15) | .[$key][])' <<<"$tombstones")
+[[ $too_long == '[]' ]] ||
+  refuse "These keys have a version of more than 15 digits in $view: $too_long. Put each into $products with only that version plus one, and run this command again."
+
 written=0
 while read -r tombstone && [[ -n $tombstone ]]; do
   if error=$(put_if_absent "$tombstone" 2>&1); then

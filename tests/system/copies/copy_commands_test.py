@@ -85,6 +85,16 @@ class Commands(unittest.TestCase):
         self.assertIn(": 1. ", self.bash(script, view, products).stdout)
         self.assertEqual(self.rows(products), [{"sku": "gone", "version": 3}])
 
+    def test_a_version_that_jq_would_round_is_refused_until_its_tombstone_exists(self) -> None:
+        for version in (10**15, 2**53 + 1):
+            view = self.table({"sku": "exact", "version": 10**15 - 1}, {"sku": "long", "version": version}, index="by_category")
+            self.assert_refused(f'more than 15 digits in {view}: ["long"]', view, self.table())
+
+            by_hand = {"sku": "long", "version": version + 1}
+            products = self.table(by_hand)
+            self.assertIn(": 1. ", self.bash(SCRIPT, view, products).stdout)
+            self.assertCountEqual(self.rows(products), [by_hand, {"sku": "exact", "version": 10**15}])
+
     def test_a_sort_key_and_a_missing_table_are_refused(self) -> None:
         self.assert_refused("is sku and sk, and not sku", self.view(), self.table(keys=("sku", "sk")))
         done = self.bash(SCRIPT, self.view(), "no-such-table")
