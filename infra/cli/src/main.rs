@@ -101,8 +101,8 @@ async fn dispatch(
             out.print(&show(aws, &system, &event, consumer.as_deref(), body).await?)
         }
         Command::Quarantine(Quarantine::Edit(options)) => out.print(&edit(aws, &system, &Prompt, &options).await?),
-        Command::Quarantine(Quarantine::Redrive { mut targets, current_route, ignore_age }) => {
-            targets.ignores_age = ignore_age;
+        Command::Quarantine(Quarantine::Redrive { mut targets, current_route, ignore_age, out_of_order }) => {
+            (targets.ignores_age, targets.ignores_order) = (ignore_age, out_of_order);
             let verb = if current_route { Verb::Reroute } else { Verb::Redrive };
             out.print(&act(aws, &system, &Prompt, verb, &targets).await?)
         }

@@ -12,9 +12,6 @@ pub(crate) const DISCARD_COVERS_ALL: &str = "a discard covers all unfinished eve
 /// The caution for `--refused`, in advice that does not also offer `--executed`.
 pub(crate) const NEVER_IF_PENDING: &str =
     "never for a pending response, for which trace shows another command in the terminal";
-/// The caution before a redrive of a message whose order counts.
-pub(crate) const CAN_BE_OVERTAKEN: &str = "Later events of its entity can overtake a FIFO message, so check that it can still be \
-                                           applied. Otherwise, it can overwrite a newer value.";
 /// The steps for an event whose discard cannot be final.
 pub(crate) const REFUSED_FINAL_DISCARD: &str = "docs/operations.md#a-final-discard-is-refused";
 

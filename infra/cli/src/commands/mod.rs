@@ -4,6 +4,7 @@ pub(crate) mod doctor;
 pub(crate) mod erase;
 pub(crate) mod events;
 pub(crate) mod operator;
+mod overtaking;
 pub(crate) mod quarantine;
 pub(crate) mod reconcile;
 pub(crate) mod repair;

@@ -7,7 +7,6 @@ use serde::Serialize;
 
 use super::events::Events;
 use crate::aws::Aws;
-use crate::aws::address::Address;
 use crate::deployment::connections::{Broken, Connections, Outbox};
 use crate::deployment::queue::{self, Queue};
 use crate::deployment::system::{Function, System};
@@ -198,7 +197,7 @@ pub(crate) async fn cautions<'a>(
     consumers: impl IntoIterator<Item = &'a Function>,
 ) -> Vec<Text> {
     let consumers = BTreeMap::from_iter(consumers.into_iter().map(|consumer| (&consumer.name, consumer)));
-    let (mut cautions, mut ordered, scope) = (Vec::new(), BTreeSet::new(), &system.scope);
+    let (mut cautions, scope) = (Vec::new(), &system.scope);
     for &consumer in consumers.values() {
         let who = system.label(consumer);
         if consumer.has_paused_queue() {
@@ -214,16 +213,8 @@ pub(crate) async fn cautions<'a>(
                 count(letters, "dead letter")
             ) + Suggest::Status.within(scope));
         }
-        ordered.extend(consumer.queues().any(|mapping| mapping.source.is_fifo()).then_some(who));
     }
 
-    if !ordered.is_empty() {
-        cautions.push(text!(
-            "The FIFO queue of {} gets a replayed event out of order: after the later events of its entity, and before any that are \
-             in quarantine. Check that it cannot overwrite a newer value.",
-            Vec::from_iter(ordered).join(" and ")
-        ));
-    }
     cautions.extend((!consumers.is_empty()).then(|| ONLY_LOOKS_LOST.into()));
     cautions
 }

@@ -17,7 +17,7 @@ use crate::aws::Aws;
 use crate::failure::Failure;
 
 /// Events that are returned together, and that a consumer can check in one invocation.
-const BATCH: usize = 200;
+pub(crate) const BATCH: usize = 200;
 /// 2020-01-01 in epoch milliseconds. If `created_at` is earlier or no time at all, the library takes the event's own time.
 const EARLIEST: i64 = 1_577_836_800_000;
 /// A replay reads at most this many pages from its position on, to find the end of an aggregate.

@@ -70,7 +70,7 @@ pub(crate) fn fingerprint(table: &str, key: &EntryKey, last_failed_at: i64) -> u
 }
 
 /// Returns whether messages are from a FIFO queue, or from an outbox table that has events for a FIFO destination.
-pub(crate) fn is_fifo(system: &System, source: &str) -> bool {
+fn is_fifo(system: &System, source: &str) -> bool {
     // Queues are by far more frequent, and parsing the routes takes time.
     source.is_fifo() || !source.is_arn() && system.routes(source).all().any(Destination::is_fifo)
 }

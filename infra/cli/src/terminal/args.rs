@@ -215,6 +215,9 @@ Run the same command again to continue after an interruption: what was sent is n
         /// Send a message without event times that is older than the inbox window. First remove the events that were applied
         #[arg(long)]
         ignore_age: bool,
+        /// Also send a FIFO message after later events of its entity. Only if the order does not matter, or with `Upsert::next`
+        #[arg(long)]
+        out_of_order: bool,
     },
     /// Remove messages without processing them
     #[command(after_help = "\

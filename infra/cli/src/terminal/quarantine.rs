@@ -82,6 +82,7 @@ impl Print for Done {
             screen.line(format!("failed: {}", count(*messages, "message")));
             screen.line(text!("  ") + error);
         }
+        screen.conditional(&self.conditional);
     }
 }
 

@@ -172,6 +172,7 @@ fn targets(list: &str) -> Targets {
         writing: ASKED,
         rate: RATE,
         ignores_age: false,
+        ignores_order: false,
     }
 }
 

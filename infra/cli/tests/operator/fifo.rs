@@ -122,31 +122,26 @@ async fn a_list_is_redriven_in_the_order_of_its_events() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_redrive_from_a_fifo_queue_gets_the_caution_about_order() {
-    const CAUTION: &str = "can overtake a FIFO message";
-    for is_fifo in [true, false] {
-        let system = System::start("sequence", is_fifo).await;
-        if !is_fifo {
-            for event in 1..=4 {
-                system
-                    .tables
-                    .delete("quarantine", &item([("pk", text(format!("c0#c0#e{event}"))), ("sk", text("hash"))]));
-            }
-            system.tables.put("quarantine", quarantined("c0", 1));
-        }
-        let event = system.aws.json(&["quarantine", "list"]).1["messages"][0]["id"].take();
-        let event = event.as_str().unwrap();
+async fn a_message_is_not_sent_after_a_later_one_of_the_same_command() {
+    let system = System::start("sequence", true).await;
+    let (status, done) = system.aws.json(&["quarantine", "redrive", "e2", "e1", "--yes"]);
+    assert_eq!((status, &*system.sent()), (1, "c0.fifo e2"), "{done}");
+}
 
-        let site = Site::open(&system.aws, &["ui", "--allow-writes"]).await;
-        for (page, buttons) in [("/quarantine".to_owned(), 2), (format!("/message?event={event}&consumer=c0"), 1)] {
-            let (page, _) = site.read_until(&page, "</html>").await;
-            assert_eq!(page.matches(CAUTION).count(), if is_fifo { buttons } else { 0 }, "{page}");
-        }
-        for (target, flag) in [(event, "--dry-run"), (&system.list(), "--dry-run"), (event, "--yes")] {
-            let said = String::from_utf8(system.aws.run(&["quarantine", "redrive", target, flag]).stderr).unwrap();
-            assert_eq!(said.split("Send ").next().unwrap().contains(CAUTION), is_fifo, "{said}");
-        }
-    }
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_whose_event_is_not_kept_is_held_back_on_the_page_too() {
+    let system = System::start("sequence", true).await;
+    system.tables.delete("outbox", &item([("pk", text("Order#1")), ("sk", text("e1"))]));
+    let (status, done) = system.aws.json(&["quarantine", "redrive", "e1", "--yes"]);
+    assert!(status == 1 && done["failed"].to_string().contains("no outbox keeps this event"), "{done}");
+
+    let site = Site::open(&system.aws, &["ui", "--allow-writes"]).await;
+    let form = site.form("/message?event=e1&consumer=c0", "act").await + "&verb=redrive";
+    let (_, page) = site.post("/act", &form, &site.origin).await;
+    assert!(page.contains("held back") && page.contains("--out-of-order"), "{page}");
+    assert_eq!(system.sent(), "");
+    assert!(system.aws.paste(done["conditional"][0]["command"].as_str().unwrap(), "--yes").status.success());
+    assert_eq!(system.sent(), "c0.fifo e1");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -63,7 +63,9 @@ async fn incident() -> Served {
 
     let [lost, old, poison] = [1, 2, 3].map(|number| Event::new(&id(number), "o-1"));
     account.quarantine(&billing, &poison, &fifo);
-    [lost, Event { written_at: now() - 4 * DAY, ..old }, poison].iter().for_each(|event| account.publish(SHOP, event));
+    [lost, Event { written_at: now() - 4 * DAY, occurred_at: now() - 4 * DAY, ..old }, poison]
+        .iter()
+        .for_each(|event| account.publish(SHOP, event));
     account.serve().await
 }
 

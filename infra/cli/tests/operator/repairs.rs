@@ -286,11 +286,11 @@ async fn lost_events_of_a_fifo_queue_return_in_their_order_whatever_their_ids() 
         for (index, id) in order.into_iter().enumerate() {
             account.publish("shop", &Event { sequence: index + 1, ..Event::new(id, "o-1") });
         }
-        account.apply(BILLING, "f", now());
+        account.apply(BILLING, "e", now());
         let aws = account.serve().await;
         let sent = aws.repair(&aws.ask(command).1);
         assert!(sent.iter().all(|(queue, _)| queue == "shop-billing.fifo"), "{sent:?}");
-        assert_eq!(ids(sent), ["e", "c", "a", "g", "b", "d"], "{command}");
+        assert_eq!(ids(sent), ["c", "f", "a", "g", "b", "d"], "{command}");
     }
 }
 
@@ -305,7 +305,7 @@ async fn a_trace_says_what_waits_in_a_fifo_queue_and_what_does_not() {
     account.in_flight = 2;
     let aws = account.serve().await;
 
-    assert!(aws.tell("trace poison").1.contains("later events of this entity can overtake"));
+    assert!(aws.tell("trace poison").1.contains("with Upsert::next, later events of this entity wait"));
     let (status, told) = aws.tell("trace behind");
     assert!(status == 1 && told.contains("oncebox trace retried") && !told.contains("crashes"), "{told}");
     assert_eq!(replays(&aws.ask("trace lost").1).len(), 1, "it does not wait behind a later event");
@@ -321,7 +321,7 @@ async fn each_caution_stands_once_above_the_replays_and_their_question() {
         .for_each(|event| account.publish("shop", event));
     account.dead_letters = Some(2);
     let aws = account.serve().await;
-    let cautions = ["out of order", "2 dead letters", "time of that change", "earlier name"];
+    let cautions = ["2 dead letters", "time of that change", "earlier name"];
     for (command, end) in [
         ("reconcile", "Next:"),
         ("trace Order#o-1", "Next:"),

@@ -13,17 +13,19 @@ use super::done::{Done, Outcome};
 use super::message::{CHANGED, LATER_COPY, NO_HANDLER_RUNS, ONLY_COPY, TIMEOUT, pending_call, redrive, replay_for};
 use super::order::group_of;
 use super::origin::{check_origin, owners, reroute};
+use super::overtaken::OrderCheck;
 use super::pace::run_each;
 use super::targets::{Selected, Targets, describe, nothing_selected};
 use crate::aws::Aws;
 use crate::commands::operator::Operator;
+use crate::commands::overtaking;
 use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::shell::{Options, Suggest};
 use crate::tables::audit;
 use crate::tables::quarantined::Case;
 use crate::text::text;
-use crate::wording::{CAN_BE_OVERTAKEN, DISCARD_COVERS_ALL, REFUSED_FINAL_DISCARD, count};
+use crate::wording::{DISCARD_COVERS_ALL, REFUSED_FINAL_DISCARD, count};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -60,9 +62,6 @@ pub(crate) async fn act(
         let consumer = Options::NONE.with_each("consumer", &targets.consumer);
         operator.tell(&(advice + Suggest::Resolve.of("EVENT", &system.scope).options(consumer)));
     }
-    if verb != Verb::Discard && selected.cases()?.flatten().any(|case| case.is_fifo) {
-        operator.tell(&CAN_BE_OVERTAKEN.into());
-    }
     if verb == Verb::Discard && selected.cases()?.flatten().any(|case| case.has_several_events) {
         operator.tell(&text!("Warning: a message has several events, and {DISCARD_COVERS_ALL}."));
     }
@@ -82,8 +81,18 @@ pub(crate) async fn act(
     }
     let user = aws.user().await?;
     let cases = selected.in_order(aws, verb != Verb::Discard).await?;
-    let (order, stopped) = (Order { verb, user: &user, ignores_age: targets.ignores_age }, Stopped::default());
+    let (check, stopped) = (OrderCheck::new(aws, system), Stopped::default());
+    let order = Order {
+        verb,
+        user: &user,
+        ignores_age: targets.ignores_age,
+        check: (!targets.ignores_order).then_some(&check),
+    };
     run_each(cases, targets.rate, &mut done, |case| carry_out(aws, system, order, case, &stopped)).await?;
+    if check.has_held_back.get() {
+        let route = Options::NONE.with_flag("current-route", verb == Verb::Reroute);
+        done.conditional.insert(overtaking::out_of_order(targets.redrive(&system.scope).options(route)));
+    }
     Ok(done)
 }
 
@@ -97,6 +106,7 @@ struct Order<'a> {
     verb: Verb,
     user: &'a str,
     ignores_age: bool,
+    check: Option<&'a OrderCheck<'a>>,
 }
 
 async fn carry_out(aws: &Aws, system: &System, order: Order<'_>, case: Case, stopped: &Stopped) -> Outcome {
@@ -144,7 +154,7 @@ async fn carry_out(aws: &Aws, system: &System, order: Order<'_>, case: Case, sto
 async fn carry_out_alone(
     aws: &Aws,
     system: &System,
-    Order { verb, user, ignores_age }: Order<'_>,
+    Order { verb, user, ignores_age, check }: Order<'_>,
     case: &Case,
     quarantine: &Quarantine,
     mut entry: Entry,
@@ -188,6 +198,9 @@ async fn carry_out_alone(
                 }
                 check_origin(system, &entry)?;
                 let replay = replay_for(aws, system, &entry, ignores_age)?;
+                if let Some(check) = check {
+                    check.admit(quarantine, &entry.message).await?;
+                }
                 record(&entry).await?;
                 redrive(aws, &replay, quarantine, &entry, deadline).await
             }

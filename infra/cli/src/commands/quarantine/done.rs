@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Serialize, Serializer};
 
 use crate::commands::operator::Operator;
+use crate::commands::repair::Conditional;
 use crate::commands::report::Report;
 use crate::tables::quarantined::Case;
 use crate::text::{Text, text};
@@ -32,6 +33,9 @@ pub(crate) struct Done {
     /// Whether the discard also stops later copies.
     pub(crate) is_final: bool,
     pub(crate) warnings: Warnings,
+    /// The commands that send the messages which were held back.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) conditional: BTreeSet<Conditional>,
     /// Whether resolved messages stay in quarantine.
     #[serde(skip)]
     pub(crate) is_held: bool,

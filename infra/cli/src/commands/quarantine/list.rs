@@ -38,9 +38,6 @@ pub(crate) struct List {
     /// Whether any message has several events.
     #[serde(skip)]
     pub(crate) has_several_events: bool,
-    /// Whether the order of any message counts.
-    #[serde(skip)]
-    pub(crate) has_fifo: bool,
     #[serde(skip)]
     pub(crate) scope: Options,
 }
@@ -103,7 +100,6 @@ pub(crate) async fn list(
             for entry in select(&quarantine, filter, rows).await? {
                 let case = Case::new(system, &table, &entry);
                 list.has_several_events |= case.has_several_events;
-                list.has_fifo |= case.is_fifo;
                 totals.add(aws, &case, &entry)?;
                 if reads_table || list.messages.len() < limit {
                     list.messages.push(Message::new(case, entry));

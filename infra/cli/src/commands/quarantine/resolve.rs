@@ -10,13 +10,14 @@ use oncebox::http::Response;
 use oncebox::operations::{Entry, PendingCall, PendingCallError, PendingCalls, Quarantine, Resolution};
 use oncebox::time::Deadline;
 
-use super::done::Done;
+use super::done::{Done, Outcome};
 use super::edit::read_body;
 use super::message::{TIMEOUT, pending_call, redrive, replay_for};
 use super::origin::check_origin;
+use super::overtaken::OrderCheck;
 use crate::aws::Aws;
-use crate::commands::events;
 use crate::commands::operator::{Operator, Writing};
+use crate::commands::{events, overtaking};
 use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::shell::{Options, Suggest};
@@ -93,7 +94,7 @@ pub(crate) async fn resolve(
     let found = find_call(aws, system, &arguments.event, arguments.consumer.as_deref()).await?;
     check_named_call(aws, system, arguments, &found).await?;
     let (question, resolution) = decide(system, arguments, &found, body)?;
-    let CallToResolve { calls, call, entries, .. } = found;
+    let CallToResolve { owner, calls, call, entries } = found;
     call.check_resolution(&resolution, aws.database.now())
         .map_err(|error| Failure::Failed(error.to_string().into()))?;
 
@@ -127,8 +128,16 @@ pub(crate) async fn resolve(
     if arguments.no_redrive {
         return Ok(Done { done: selected, is_held: true, ..done });
     }
+    let check = OrderCheck::new(aws, system);
     for (_, quarantine, entry) in &entries {
-        done.add(redrive(aws, &replay_for(aws, system, entry, false)?, quarantine, entry, deadline).await?);
+        let replay = replay_for(aws, system, entry, false)?;
+        if let Err(held) = check.admit(quarantine, &entry.message).await {
+            done.add(Outcome::Failed(text!("the answer is recorded, but the message is ") + held));
+            let redrive = Suggest::Redrive.of(&arguments.event, &system.scope).option("consumer", &owner);
+            done.conditional.insert(overtaking::out_of_order(redrive));
+        } else {
+            done.add(redrive(aws, &replay, quarantine, entry, deadline).await?);
+        }
     }
     Ok(done)
 }

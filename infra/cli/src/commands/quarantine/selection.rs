@@ -104,6 +104,7 @@ pub(crate) async fn for_each(
             } else if found.iter().any(|summary| Case::new(system, &case.table, summary) == case) {
                 let one = run(Case { id, ..case }).await?;
                 done.broken_json += one.broken_json;
+                done.conditional.extend(one.conditional);
                 one.failed.into_keys().next().map_or(Outcome::Done, Outcome::Failed)
             } else {
                 Outcome::Failed(CHANGED.into())

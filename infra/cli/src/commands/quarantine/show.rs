@@ -51,8 +51,6 @@ pub(crate) struct Detail {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) message_group: Option<String>,
     #[serde(skip)]
-    pub(crate) is_fifo: bool,
-    #[serde(skip)]
     pub(crate) fingerprint: u64,
 }
 
@@ -131,7 +129,6 @@ async fn detail(aws: &Aws, case: &Case, reader: Option<&str>) -> Result<Option<D
         body: with_body.then_some(message.body),
         message_attributes: if with_body { message.attributes } else { MessageAttributes::new() },
         message_group: message.message_group.filter(|_| with_body),
-        is_fifo: case.is_fifo,
         fingerprint: quarantined::fingerprint(&case.table, &case.key(), last_failed_at),
     }))
 }

@@ -40,6 +40,21 @@ pub(crate) struct Targets {
     /// An option of `redrive`.
     #[arg(skip)]
     pub(crate) ignores_age: bool,
+    /// An option of `redrive`.
+    #[arg(skip)]
+    pub(crate) ignores_order: bool,
+}
+
+impl Targets {
+    /// Returns the redrive of these messages.
+    pub(super) fn redrive(&self, scope: &Options) -> Command {
+        let command = self.targets.iter().fold(Suggest::Redrive.within(scope), |command, one| command.operand(one));
+        command.options(self.filter().options().with_flag("ignore-age", self.ignores_age))
+    }
+
+    fn filter(&self) -> Filter {
+        Filter { consumer: self.consumer.clone(), text: self.text.clone(), ..Filter::default() }
+    }
 }
 
 /// The messages that an action is about. They are the same before and after the question, whatever arrives in between.
@@ -180,9 +195,8 @@ pub(super) fn describe(groups: &Groups) -> Text {
 }
 
 pub(super) fn nothing_selected(system: &System, targets: &Targets) -> Failure {
-    let filter = Filter { consumer: targets.consumer.clone(), text: targets.text.clone(), ..Filter::default() };
     Failure::Usage(
         text!("none of these messages is in quarantine, and no such list is on this machine; see ")
-            + Suggest::ListQuarantine.within(&system.scope).options(filter.options()).in_backticks(),
+            + Suggest::ListQuarantine.within(&system.scope).options(targets.filter().options()).in_backticks(),
     )
 }

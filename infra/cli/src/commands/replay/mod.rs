@@ -1,12 +1,15 @@
 //! Publishing kept events again.
 //!
-//! [`source`] chooses the outbox and applies the filter. [`plan`] asks the consumers, and publishes.
+//! [`source`] chooses the outbox and applies the filter. [`choice`] asks the consumers which events to send, and [`plan`]
+//! forecasts and publishes.
 
+mod choice;
+mod held_back;
 mod plan;
 mod restore_options;
 mod source;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -14,11 +17,13 @@ use oncebox::dynamodb::Item;
 use oncebox::telemetry::redacted_message;
 use serde::Serialize;
 
+use self::held_back::HeldBack;
 use self::plan::Plan;
 pub(crate) use self::restore_options::RestoreOptions;
 use self::source::Source;
 use super::events::Events;
 use super::operator::{Operator, Writing};
+use super::repair::Conditional;
 use super::report::Report;
 use crate::aws::Aws;
 use crate::aws::gaps::Weight;
@@ -47,6 +52,9 @@ pub(crate) struct Replay {
     /// Also send what is older than the queue. Only if the queue was created again, and the consumer has kept its name and handlers
     #[arg(long, requires = "missing", conflicts_with = "restore")]
     pub(crate) queue_recreated: bool,
+    /// Also send events to a FIFO queue after later ones of their entities. Only if the order does not matter, or with `Upsert::next`
+    #[arg(long, conflicts_with = "restore")]
+    pub(crate) out_of_order: bool,
     /// The outbox table, if several are selected, or if it is another service's
     #[arg(long, value_name = "TABLE", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) outbox: Option<String>,
@@ -78,6 +86,10 @@ pub(crate) struct Replayed {
     pub(crate) forecasts: Vec<Forecast>,
     /// The events that can have a wrong effect. `--missing` does not send them.
     pub(crate) cautions: Vec<Forecast>,
+    /// The events that are not sent, because they could do harm.
+    pub(crate) held_back: HeldBack,
+    /// The commands that send them all the same.
+    pub(crate) conditional: BTreeSet<Conditional>,
     /// How many of the selected events the filter of each consumer refuses today.
     pub(crate) refused: BTreeMap<String, usize>,
     /// What to do or to know before the events are sent.
@@ -138,6 +150,7 @@ pub(crate) async fn run(
         ..Replayed::default()
     };
     plan.forecast(start.clone(), &mut replayed).await?;
+    replayed.conditional = replayed.held_back.commands(system, replay);
     replayed.is_unjudged = replay.missing && aws.gaps.has(Weight::Failure);
     if let Some((kept_from, gap)) = replay.events.expired(aws, &replayed.kept) {
         replayed.kept_from = Some(kept_from);
@@ -170,6 +183,7 @@ pub(crate) async fn run(
         Failure::Failed(text!("{error}, after {published} had been published; to continue, type: ") + next.clone())
     })?;
     (replayed.has_run, replayed.is_unjudged) = (true, replay.missing && aws.gaps.has(Weight::Failure));
+    replayed.conditional = replayed.held_back.commands(system, replay);
     replayed.next = replayed.is_interrupted.then_some(next);
     Ok(replayed)
 }
@@ -217,6 +231,7 @@ fn command(replay: &Replay, after: Option<&str>, scope: &Options) -> Command {
         .with_each("consumer", &replay.consumer)
         .with_flag("missing", replay.missing)
         .with_flag("queue-recreated", replay.queue_recreated)
+        .with_flag("out-of-order", replay.out_of_order)
         .with_each("outbox", &replay.outbox)
         .with("rate", &replay.rate.to_string())
         .with_each("after", after);
@@ -225,7 +240,7 @@ fn command(replay: &Replay, after: Option<&str>, scope: &Options) -> Command {
 
 impl Report for Replayed {
     fn needs_attention(&self) -> bool {
-        !self.failed.is_empty()
+        !self.failed.is_empty() || !self.held_back.is_empty()
     }
 
     fn judges_system(&self) -> bool {
@@ -252,7 +267,7 @@ mod tests {
 
     #[test]
     fn a_continuation_repeats_the_flags() {
-        let flags = "--type Paid --consumer ledger --missing --queue-recreated --outbox shop --rate 5";
+        let flags = "--type Paid --consumer ledger --missing --queue-recreated --out-of-order --outbox shop --rate 5";
         let options = Replay::augment_args(clap::Command::new("replay")).no_binary_name(true);
         let replay = Replay::from_arg_matches(&options.get_matches_from(flags.split(' '))).unwrap();
         assert_eq!(command(&replay, Some("key"), &Options::NONE).line(), format!("oncebox replay {flags} --after key"));

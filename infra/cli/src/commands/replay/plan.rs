@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::{TryStreamExt, future};
+use futures::TryStreamExt;
 use oncebox::dynamodb::{Item, StoreError};
 use oncebox::operations::{Selection, StoredEvent};
 use oncebox::outbox::Destination;
 use tokio::sync::Mutex;
 
+use super::choice::Chooser;
+use super::held_back::HeldBack;
 use super::source::{Admission, Source};
 use super::{Forecast, Replay, Replayed};
 use crate::aws::Aws;
@@ -17,7 +19,6 @@ use crate::aws::address::Address;
 use crate::commands::events::selection;
 use crate::commands::repair;
 use crate::deployment::queue;
-use crate::deployment::subscriptions::Reach;
 use crate::deployment::system::{Function, System};
 use crate::failure::Failure;
 use crate::invocations::invoker::Invoker;
@@ -41,8 +42,7 @@ pub(super) struct Plan<'a> {
     source: &'a Source<'a>,
     replay: oncebox::operations::Replay,
     selection: Selection,
-    only_missing: bool,
-    queue_recreated: bool,
+    options: &'a Replay,
     consumers: Vec<&'a Function>,
     invoker: Invoker,
     has_fifo: bool,
@@ -53,7 +53,7 @@ impl<'a> Plan<'a> {
         aws: &'a Aws,
         system: &'a System,
         source: &'a Source<'a>,
-        options: &Replay,
+        options: &'a Replay,
     ) -> Result<Self, Failure> {
         let Source { connections, outbox, only, .. } = *source;
         let mut destinations = outbox.routes.clone();
@@ -70,27 +70,24 @@ impl<'a> Plan<'a> {
         let (publisher, has_fifo) = (aws.publisher.clone(), destinations.all().any(Destination::is_fifo));
         let replay = oncebox::operations::Replay::new(aws.database.clone(), publisher, &*outbox.table, destinations);
         let (replay, invoker) = (replay.rows_per_second(options.rate), Invoker::new(aws, &consumers).await);
-        let (selection, only_missing, queue_recreated) =
-            (selection(&options.events), options.missing, options.queue_recreated);
-        Ok(Self { aws, system, source, replay, selection, only_missing, queue_recreated, consumers, invoker, has_fifo })
+        let selection = selection(&options.events);
+        Ok(Self { aws, system, source, replay, selection, options, consumers, invoker, has_fifo })
     }
 
-    fn judge(&self) -> Judge<'_> {
-        let judge = Judge::new(self.aws, self.system, self.source.connections, Some(&self.invoker));
-        if self.only_missing { judge.for_sending(self.queue_recreated) } else { judge }
+    fn chooser(&self) -> Chooser<'_> {
+        let Self { aws, system, source, options, .. } = *self;
+        let judge = Judge::new(aws, system, source.connections, Some(&self.invoker));
+        let judge = if options.missing { judge.for_sending(options.queue_recreated) } else { judge };
+        Chooser { aws, system, source, options, selection: &self.selection, consumers: &self.consumers, judge }
     }
 
     /// Asks each consumer what it will do with the events.
     pub(super) async fn forecast(&self, start: Option<Item>, replayed: &mut Replayed) -> Result<(), Failure> {
-        let (Source { connections, outbox, .. }, judge) = (self.source, self.judge());
+        let (Source { connections, outbox, .. }, chooser) = (self.source, self.chooser());
         let (mut withheld, mut refused, mut affected) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let ask = async |events: Vec<StoredEvent>| {
-            let judged = self
-                .consumers
-                .iter()
-                .map(async |consumer| judge.judge(consumer, outbox, &self.received(consumer, &events)).await);
-            let judged = future::join_all(judged).await;
-            Ok((events, judged))
+            let choices = chooser.choose(&Vec::from_iter(&events)).await;
+            Ok((events, choices))
         };
 
         let mut kept = KeptEvents::new(self.aws, &outbox.table, &self.selection).after(start);
@@ -112,17 +109,26 @@ impl<'a> Plan<'a> {
                 });
                 ask(events)
             }));
-            while let Some((events, judged)) = batches.try_next().await? {
-                let is_skipped = |one: &&Judgement| self.only_missing && !one.state.is_replayed();
-                replayed.events += events.len() - judged.iter().flatten().filter(is_skipped).count();
-                for (consumer, judgements) in self.consumers.iter().zip(judged) {
-                    if judgements.iter().any(|one| self.can_have_effect(&one.state)) {
-                        affected.insert(&consumer.name, *consumer);
+            while let Some((events, choices)) = batches.try_next().await? {
+                for (event, choice) in events.iter().zip(choices) {
+                    replayed.events += usize::from(choice.is_sent());
+                    if !choice.holds.is_empty() {
+                        choice.holds.into_iter().for_each(|hold| replayed.held_back.add(hold, event));
+                        continue;
                     }
-                    let judgements = self.received(consumer, &events).into_iter().zip(judgements);
-                    judgements.for_each(|(event, one)| self.add(replayed, self.system.label(consumer), event, one));
+                    for (consumer, judgement) in choice.judged {
+                        if chooser.can_have_effect(&judgement.state) {
+                            affected.insert(&consumer.name, consumer);
+                        }
+                        self.add(replayed, self.system.label(consumer), event, judgement);
+                    }
                 }
             }
+            // Each consumer's results stand together.
+            let position =
+                |one: &Forecast| self.consumers.iter().position(|each| self.system.label(each) == one.consumer);
+            replayed.forecasts.sort_by_key(position);
+            replayed.cautions.sort_by_key(position);
         }
 
         let describe = |(reason, events)| format!("{} will not be sent, because {reason}", count(events, "event"));
@@ -133,24 +139,14 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    fn can_have_effect(&self, state: &State) -> bool {
-        state.is_replayed()
-            || !self.only_missing && !matches!(state, State::Applied | State::Ignored | State::FinallyDiscarded)
-    }
-
-    fn received<'e>(&self, consumer: &Function, events: &'e [StoredEvent]) -> Vec<&'e StoredEvent> {
-        let reach = |event| self.source.connections.reach(consumer, self.source.outbox, event);
-        events.iter().filter(|event| !matches!(reach(event), Reach::Refused | Reach::Unsubscribed)).collect()
-    }
-
     fn add(&self, replayed: &mut Replayed, who: &str, event: &StoredEvent, judged: Judgement) {
         let Judgement { state, answer, .. } = judged;
         let caution = match &state {
-            State::FinallyDiscarded => self.only_missing.then(|| ("discarded", String::new())),
+            State::FinallyDiscarded => self.options.missing.then(|| ("discarded", String::new())),
             State::Discarded => Some(("discarded", String::new())),
             State::Doubtful(doubt) => Some(("doubtful", doubt.text())),
-            State::Quarantined => self.only_missing.then(|| ("in_quarantine", String::new())),
-            State::LostInRestore => self.only_missing.then(|| ("lost_in_restore", String::new())),
+            State::Quarantined => self.options.missing.then(|| ("in_quarantine", String::new())),
+            State::LostInRestore => self.options.missing.then(|| ("lost_in_restore", String::new())),
             State::Unpublished
             | State::NotSent
             | State::Unsubscribed
@@ -163,7 +159,7 @@ impl<'a> Plan<'a> {
             count_in(&mut replayed.cautions, who, result, event, &detail);
         }
 
-        let Some(answer) = answer.filter(|_| state.is_replayed() || !self.only_missing) else { return };
+        let Some(answer) = answer.filter(|_| state.is_replayed() || !self.options.missing) else { return };
         if answer.is_unanswered() {
             self.aws.gaps.add(text!("{who} did not say what it will do: ") + answer.cause());
         }
@@ -172,14 +168,15 @@ impl<'a> Plan<'a> {
     }
 
     /// Says which events of a batch are sent. They are judged again, because the forecast can be hours old.
-    async fn choose(&self, judge: &Judge<'_>, events: &[StoredEvent]) -> Vec<bool> {
-        let now = self.aws.database.now();
-        let mut is_sent = Vec::from_iter(events.iter().map(|event| self.source.admit(event, now) == Admission::Sent));
-        if let Some(consumer) = self.source.only.filter(|_| self.only_missing) {
-            let (admitted, places): (Vec<_>, Vec<_>) = events.iter().zip(&mut is_sent).filter(|(_, is)| **is).unzip();
-            for (place, judged) in places.into_iter().zip(judge.judge(consumer, self.source.outbox, &admitted).await) {
-                *place = judged.state.is_replayed();
-            }
+    async fn choose(chooser: &Chooser<'_>, events: &[StoredEvent], held_back: &Mutex<HeldBack>) -> Vec<bool> {
+        let mut is_sent = Vec::from_iter(events.iter().map(|event| chooser.admits(event)));
+        let (admitted, places): (Vec<_>, Vec<_>) = events.iter().zip(&mut is_sent).filter(|(_, is)| **is).unzip();
+        let choices = chooser.choose(&admitted).await;
+
+        let mut held_back = held_back.lock().await;
+        for ((event, place), choice) in admitted.into_iter().zip(places).zip(choices) {
+            *place = choice.is_sent();
+            choice.holds.into_iter().for_each(|hold| held_back.add(hold, event));
         }
         is_sent
     }
@@ -191,9 +188,10 @@ impl<'a> Plan<'a> {
         replayed: &mut Replayed,
     ) -> (Option<Item>, Result<(), StoreError>) {
         let progress = progress::working(replayed.events);
-        let (interruption, judge) = (Interruption::watch(), self.judge());
+        let (interruption, chooser) = (Interruption::watch(), self.chooser());
+        let held_back = Mutex::new(std::mem::take(&mut replayed.held_back));
         let pages = Mutex::new(OrderedPages::new(self.aws, &self.source.outbox.table, &self.selection, self.has_fifo));
-        let choose = async |events: &[StoredEvent]| self.choose(&judge, events).await;
+        let choose = async |events: &[StoredEvent]| Self::choose(&chooser, events, &held_back).await;
         let read = |start| async {
             let mut pages = pages.lock().await;
             progress.set_message(format!(", {} read", count(pages.reader.rows_read(), "row")));
@@ -219,6 +217,7 @@ impl<'a> Plan<'a> {
             }
         };
         progress.finish_and_clear();
+        replayed.held_back = std::mem::take(&mut *held_back.lock().await);
         (start, result)
     }
 }

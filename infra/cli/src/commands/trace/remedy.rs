@@ -238,11 +238,10 @@ impl Remedy<'_> {
                 self.command(Suggest::Redrive).into(),
             ],
             _ if self.entry.received_from.is_fifo() => {
-                let order = vec![
-                    text!("later events of this entity can overtake this one, so check that it can still be applied"),
-                    text!("with Upsert::next, they wait for it instead, also after a discard; see {BOOK_A_SEQUENCE}"),
-                ];
-                [order, redrive].concat()
+                let order = text!(
+                    "with Upsert::next, later events of this entity wait for this one, also after a discard; see {BOOK_A_SEQUENCE}"
+                );
+                [vec![order], redrive].concat()
             }
             _ => redrive,
         }

@@ -201,7 +201,6 @@ impl Tables<'_> {
             (step.next, step.discards) = (remedy.next(), remedy.discards());
             step.is_applied_since = remedy.is_applied_since();
             step.open_call = call.filter(|(_, advice)| *advice == Advice::AskProvider).map(|(call, _)| call.started_at);
-            step.is_fifo = quarantined::is_fifo(system, &entry.received_from);
             let table = function.setting(Setting::QuarantineTable);
             step.fingerprint = table.map(|table| quarantined::fingerprint(table, &entry.key, entry.last_failed_at));
             if history.awaits_redrive {

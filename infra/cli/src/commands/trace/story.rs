@@ -110,9 +110,6 @@ pub(crate) struct Step {
     /// The start of a call that may have been carried out, which only the provider knows.
     #[serde(skip)]
     pub(crate) open_call: Option<i64>,
-    /// Whether the order of a quarantined message counts.
-    #[serde(skip)]
-    pub(crate) is_fifo: bool,
     /// That of a quarantined message, if a function of the system owns it.
     #[serde(skip)]
     pub(crate) fingerprint: Option<u64>,
@@ -209,7 +206,6 @@ impl Step {
             next: Vec::new(),
             reason: None,
             open_call: None,
-            is_fifo: false,
             fingerprint: None,
             is_applied_since: false,
             replays_to: None,

@@ -100,7 +100,7 @@ impl Outbox {
         self.routes.all().map(Destination::address)
     }
 
-    fn destinations(&self, event: &StoredEvent) -> &[Destination] {
+    pub(crate) fn destinations(&self, event: &StoredEvent) -> &[Destination] {
         self.routes.destinations(&event.route, &event.event_type)
     }
 }

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::parts::{Tone, banner, encoded, next_steps, trace_link};
+use super::parts::{Tone, banner, conditional, encoded, next_steps, trace_link};
 use crate::commands::quarantine::done::{Done, Warnings};
 use crate::commands::quarantine::final_discard::{self, Plan};
 use crate::commands::quarantine::list::List;
@@ -10,7 +10,7 @@ use crate::commands::quarantine::message::{LATER_COPY, NO_HANDLER_RUNS, ONLY_COP
 use crate::commands::report::Report;
 use crate::commands::switch::Switched;
 use crate::shell::{Command, Options, Suggest};
-use crate::wording::{CAN_BE_OVERTAKEN, REFUSED_FINAL_DISCARD, call_of, count, printable};
+use crate::wording::{REFUSED_FINAL_DISCARD, call_of, count, printable};
 
 /// The script replaces this in a question with what the person has selected.
 pub(super) const SELECTED: &str = "{selected}";
@@ -26,7 +26,6 @@ pub(super) struct Standing {
     pub(super) fingerprint: u64,
     /// The start of its call, if only the provider knows the outcome.
     pub(super) open_call: Option<i64>,
-    pub(super) is_fifo: bool,
 }
 
 pub(super) fn message_address(event: &str, consumer: &str) -> String {
@@ -41,7 +40,7 @@ pub(super) fn of_message(
     event: &str,
     consumer: &str,
     scope: &Options,
-    Standing { fingerprint, open_call, is_fifo }: Standing,
+    Standing { fingerprint, open_call }: Standing,
     allow_writes: bool,
 ) -> Markup {
     if !allow_writes {
@@ -64,7 +63,7 @@ pub(super) fn of_message(
             input type="hidden" name="consumer" value=(consumer);
             input type="hidden" name="shown" value=(fingerprint);
             @if open_call.is_none() {
-                button.primary name="verb" value="redrive" data-confirm=[is_fifo.then(|| redrive_question("the message", true))] { "Redrive" }
+                button.primary name="verb" value="redrive" { "Redrive" }
             }
             (discard("Discard", "the message"))
             button.danger formaction="final-discard" { "Final discard…" }
@@ -73,13 +72,13 @@ pub(super) fn of_message(
     }
 }
 
-pub(super) fn of_list(list: &str, &List { total, has_fifo, ref messages, .. }: &List) -> Markup {
+pub(super) fn of_list(list: &str, &List { total, ref messages, .. }: &List) -> Markup {
     let ids = Vec::from_iter(messages.iter().take(MAX_NAMED).map(|message| printable(&message.id))).join(", ");
     let messages = format!("{} ({ids}{})", count(total, "message"), if total > MAX_NAMED { ", …" } else { "" });
     html! {
         form.fields method="post" action="act" {
             input type="hidden" name="target" value=(list);
-            (redrive(&format!("Redrive all {total}"), &messages, has_fifo))
+            (redrive(&format!("Redrive all {total}"), &messages))
             (discard(&format!("Discard all {total}"), &messages))
             button.danger formaction="final-discard" { "Final discard of all " (total) "…" }
         }
@@ -87,7 +86,7 @@ pub(super) fn of_list(list: &str, &List { total, has_fifo, ref messages, .. }: &
 }
 
 /// Returns the form to which the checkboxes of a list belong.
-pub(super) fn of_selection(list: &str, scope: &Options, has_fifo: bool) -> Markup {
+pub(super) fn of_selection(list: &str, scope: &Options) -> Markup {
     let calls = format!("the latest call of {SELECTED}");
     html! {
         form #selection method="post" action="selection" autocomplete="off" {
@@ -96,7 +95,7 @@ pub(super) fn of_selection(list: &str, scope: &Options, has_fifo: bool) -> Marku
             input type="hidden" name="list" value=(list);
             fieldset.fields {
                 output.grow {}
-                (redrive("Redrive selected", SELECTED, has_fifo))
+                (redrive("Redrive selected", SELECTED))
                 button type="button" popovertarget="edit" { "Edit…" }
                 button type="button" popovertarget="resolve" { "Resolve…" }
                 (discard("Discard selected", SELECTED))
@@ -127,12 +126,8 @@ fn before_discard(save_body: Command) -> Markup {
     }
 }
 
-fn redrive(label: &str, messages: &str, has_fifo: bool) -> Markup {
-    html! { button.primary name="verb" value="redrive" formnovalidate data-confirm=(redrive_question(messages, has_fifo)) { (label) } }
-}
-
-fn redrive_question(messages: &str, has_fifo: bool) -> String {
-    if has_fifo { format!("{CAN_BE_OVERTAKEN} Send {messages} back?") } else { format!("Send {messages} back?") }
+fn redrive(label: &str, messages: &str) -> Markup {
+    html! { button.primary name="verb" value="redrive" formnovalidate data-confirm={ "Send " (messages) " back?" } { (label) } }
 }
 
 fn resolve_question(call: &str, is_executed: bool) -> String {
@@ -204,6 +199,7 @@ pub(crate) fn done(done: &Done, events: &[String]) -> Markup {
     let details = html! {
         @for (error, messages) in &done.failed { p { "failed: " (count(*messages, "message")) ": " (printable(error)) } }
         (warnings("Warning for ", &done.warnings))
+        (conditional(&done.conditional))
         @for remark in done.remarks() { p { (printable(&remark)) } }
         @for event in events { p { "See the story of " (trace_link(event)) } }
         p { a href="quarantine" { "Back to the quarantine" } }

@@ -14,11 +14,7 @@ use crate::wording::{count, printable, stored_error};
 
 /// `open_calls` has the start of each message's call, if only the provider knows the outcome.
 pub(crate) fn page(details: &Details, open_calls: &[Option<i64>], scope: &Options, allow_writes: bool) -> Markup {
-    let standing = |message: &Detail, open_call| Standing {
-        fingerprint: message.fingerprint,
-        open_call,
-        is_fifo: message.is_fifo,
-    };
+    let standing = |message: &Detail, open_call| Standing { fingerprint: message.fingerprint, open_call };
     html! {
         @for (message, open_call) in details.messages.iter().zip(open_calls) {
             section.card {

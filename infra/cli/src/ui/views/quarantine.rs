@@ -28,7 +28,7 @@ pub(crate) fn page(system: &System, filter: &Filter, list: &List, is_whole: bool
                 ul.groups { @for one in list.groups.iter().take(list.messages.len()) { (group(one, &filter.text)) } }
             }
             section.card {
-                @if allow_writes { (actions::of_selection(saved, &system.scope, list.has_fifo)) } @else { (actions::read_only()) }
+                @if allow_writes { (actions::of_selection(saved, &system.scope)) } @else { (actions::read_only()) }
                 (table(&list.messages, allow_writes))
                 @if list.messages.len() < list.total {
                     p.muted { "These are the first " (list.messages.len()) ". Use the filters to see the others." }

@@ -141,5 +141,5 @@ impl Axis {
 }
 
 fn standing(step: &Step) -> Option<Standing> {
-    Some(Standing { fingerprint: step.fingerprint?, open_call: step.open_call, is_fifo: step.is_fifo })
+    Some(Standing { fingerprint: step.fingerprint?, open_call: step.open_call })
 }

@@ -178,6 +178,7 @@ pub(crate) fn page_of(rows: impl IntoIterator<Item = Item>) -> Value {
 pub(crate) fn json_of(row: Item) -> Value {
     let attribute = |(name, value)| match value {
         AttributeValue::N(number) => (name, json!({"N": number})),
+        AttributeValue::Bool(value) => (name, json!({"BOOL": value})),
         other => (name, json!({"S": other.as_s().unwrap()})),
     };
     row.into_iter().map(attribute).collect()

@@ -1,0 +1,34 @@
+//! What a redrive and a replay share to keep the order of a FIFO queue.
+//!
+//! An event that is sent again arrives after the later events of its entity, and could overwrite their values. So both commands
+//! hold it back, unless the operator passes `--out-of-order`.
+
+use jiff::Timestamp;
+use oncebox::event::Envelope;
+use oncebox::operations::{StoredEvent, in_sequence};
+
+use super::repair::Conditional;
+use crate::aws::Aws;
+use crate::failure::Failure;
+use crate::shell::{Command, Options};
+use crate::tables::reader::Reader;
+
+/// Returns the published events of an entity that an outbox keeps, the earliest first.
+pub(super) async fn history(aws: &Aws, outbox: &str, aggregate: &str) -> Result<Vec<StoredEvent>, Failure> {
+    let (mut events, mut reader) = (Vec::new(), Reader::query(aws, outbox, "pk", aggregate));
+    while let Some(rows) = reader.next().await.map_err(Failure::of(format!("read the outbox {outbox}")))? {
+        events.extend(rows.iter().filter_map(StoredEvent::read).filter(|event| event.published_at.is_some()));
+    }
+    events.sort_by_key(|event| event.occurred_at.map_or(event.created_at, Timestamp::as_millisecond));
+    Ok(in_sequence(events, |event| Some((sequence(event)?, event.occurred_at))))
+}
+
+pub(super) fn sequence(event: &StoredEvent) -> Option<u64> {
+    Envelope::parse(&event.body).ok()?.sequence
+}
+
+/// Returns the command that sends what `command` has held back.
+pub(super) fn out_of_order(command: Command) -> Conditional {
+    let command = command.options(Options::NONE.with_flag("out-of-order", true));
+    Conditional::new("the order does not matter, or the handler uses Upsert::next", command)
+}

@@ -1,0 +1,176 @@
+//! Decides which of the selected events a replay sends. The forecast and the replay itself both ask here.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future;
+use futures::stream::{self, StreamExt};
+use oncebox::operations::{Selection, StoredEvent};
+use oncebox::outbox::Destination;
+
+use super::Replay;
+use super::held_back::{Hold, Reason};
+use super::source::{Admission, Source};
+use crate::aws::Aws;
+use crate::aws::address::Address;
+use crate::commands::overtaking;
+use crate::deployment::subscriptions::Reach;
+use crate::deployment::system::{CONCURRENT_REQUESTS, Function, System};
+use crate::judge::{Judge, Judgement, State};
+use crate::tables::kept_events::BATCH;
+
+pub(super) struct Chooser<'a> {
+    pub(super) aws: &'a Aws,
+    pub(super) system: &'a System,
+    pub(super) source: &'a Source<'a>,
+    pub(super) options: &'a Replay,
+    pub(super) selection: &'a Selection,
+    pub(super) consumers: &'a [&'a Function],
+    pub(super) judge: Judge<'a>,
+}
+
+/// What is decided about one event.
+#[derive(Default)]
+pub(super) struct Choice<'a> {
+    /// The consumers that receive the event, each with its judgement.
+    pub(super) judged: Vec<(&'a Function, Judgement)>,
+    pub(super) holds: Vec<Hold>,
+    /// Whether `--missing` leaves it out.
+    is_skipped: bool,
+}
+
+impl Choice<'_> {
+    pub(super) fn is_sent(&self) -> bool {
+        !self.is_skipped && self.holds.is_empty()
+    }
+}
+
+impl<'a> Chooser<'a> {
+    /// Decides about published events that the source admits.
+    pub(super) async fn choose(&self, events: &[&StoredEvent]) -> Vec<Choice<'a>> {
+        let mut choices = self.choose_alone(events).await;
+        if !self.options.out_of_order {
+            self.keep_order(events, &mut choices).await;
+        }
+        choices
+    }
+
+    pub(super) fn admits(&self, event: &StoredEvent) -> bool {
+        event.published_at.is_some() && self.source.admit(event, self.aws.database.now()) == Admission::Sent
+    }
+
+    pub(super) fn can_have_effect(&self, state: &State) -> bool {
+        state.is_replayed()
+            || !self.options.missing && !matches!(state, State::Applied | State::Ignored | State::FinallyDiscarded)
+    }
+
+    /// Decides about each event without regard to the others of its entity.
+    async fn choose_alone(&self, events: &[&StoredEvent]) -> Vec<Choice<'a>> {
+        let Source { connections, outbox, .. } = *self.source;
+        let ask = async |consumer: &'a Function| {
+            let is_received = |(_, event): &(usize, &StoredEvent)| {
+                !matches!(connections.reach(consumer, outbox, event), Reach::Refused | Reach::Unsubscribed)
+            };
+            let (places, received): (Vec<usize>, Vec<&StoredEvent>) =
+                events.iter().copied().enumerate().filter(is_received).unzip();
+            (consumer, places.into_iter().zip(self.judge.judge(consumer, outbox, &received).await))
+        };
+
+        let mut choices = Vec::from_iter(events.iter().map(|_| Choice::default()));
+        for (consumer, judgements) in future::join_all(self.consumers.iter().copied().map(ask)).await {
+            for (place, judgement) in judgements {
+                let Some(choice) = choices.get_mut(place) else { continue };
+                choice.is_skipped |= self.options.missing && !judgement.state.is_replayed();
+                choice.judged.push((consumer, judgement));
+            }
+        }
+        choices
+    }
+
+    fn hold(&self, consumer: Option<&Function>, reason: Reason) -> Hold {
+        Hold { consumer: consumer.map(|consumer| self.system.unique_name(consumer).to_owned()), reason }
+    }
+
+    /// Holds back the events that would take effect in a FIFO queue after later events of their entities.
+    async fn keep_order(&self, events: &[&StoredEvent], choices: &mut [Choice<'a>]) {
+        let has_others = !self.source.other_subscribers(self.system).is_empty();
+        let mut open = Vec::new();
+        for (&event, choice) in events.iter().zip(choices).filter(|(_, choice)| choice.is_sent()) {
+            let receivers = self.ordered_receivers(event, choice, has_others);
+            if !receivers.is_empty() {
+                open.push((event, choice, receivers));
+            }
+        }
+
+        let later = self.later_events(&Vec::from_iter(open.iter().map(|(event, ..)| *event))).await;
+        let mut judged: BTreeMap<&str, Vec<(&StoredEvent, Choice<'a>)>> = BTreeMap::new();
+        for batch in Vec::from_iter(later.values().flat_map(|events| events.iter().skip(1))).chunks(BATCH) {
+            for (&event, choice) in batch.iter().zip(self.choose_alone(batch).await) {
+                judged.entry(&event.aggregate).or_default().push((event, choice));
+            }
+        }
+
+        for (event, choice, receivers) in open {
+            let is_own = |other: &StoredEvent| other.event_id == event.event_id;
+            let position = later.get(&event.aggregate).and_then(|events| events.iter().position(is_own));
+            // The first event is not among the judged ones, so the position is that of the next event.
+            let following = judged.get(&*event.aggregate).into_iter().flatten().skip(position.unwrap_or_default());
+            for receiver in receivers {
+                if position.is_none() {
+                    choice.holds.push(self.hold(receiver, Reason::UnknownOrder));
+                } else if following.clone().any(|(other, decided)| self.overtakes(other, decided, receiver)) {
+                    choice.holds.push(self.hold(receiver, Reason::Overtaken));
+                }
+            }
+        }
+    }
+
+    /// Returns who can apply the event from a FIFO queue. `None` stands for the subscribers outside the selection.
+    fn ordered_receivers(
+        &self,
+        event: &StoredEvent,
+        choice: &Choice<'a>,
+        has_others: bool,
+    ) -> Vec<Option<&'a Function>> {
+        if self.source.only.is_none() && !self.source.outbox.destinations(event).iter().any(Destination::is_fifo) {
+            return Vec::new();
+        }
+        let applies = |(consumer, judgement): &&(&Function, Judgement)| {
+            self.can_have_effect(&judgement.state) && consumer.queues().any(|mapping| mapping.source.is_fifo())
+        };
+        choice
+            .judged
+            .iter()
+            .filter(applies)
+            .map(|(consumer, _)| Some(*consumer))
+            .chain(has_others.then_some(None))
+            .collect()
+    }
+
+    /// Returns the events of each entity from the first of these on. It lacks an entity that could not be read.
+    async fn later_events(&self, events: &[&StoredEvent]) -> BTreeMap<String, Vec<StoredEvent>> {
+        let rows = BTreeSet::from_iter(events.iter().map(|event| (&event.aggregate, &event.event_id)));
+        let read = async |aggregate: &String| {
+            let history =
+                self.aws.gaps.note(overtaking::history(self.aws, &self.source.outbox.table, aggregate).await)?;
+            let later = history.into_iter().skip_while(|event| !rows.contains(&(aggregate, &event.event_id)));
+            Some((aggregate.clone(), Vec::from_iter(later)))
+        };
+        let aggregates = BTreeSet::from_iter(events.iter().map(|event| &event.aggregate));
+        let found: Vec<_> = stream::iter(aggregates).map(read).buffered(CONCURRENT_REQUESTS).collect().await;
+        found.into_iter().flatten().collect()
+    }
+
+    /// Returns whether a later event can have had its effect before this replay. A duplicate does not repeat that effect.
+    fn overtakes(&self, later: &StoredEvent, choice: &Choice<'_>, receiver: Option<&Function>) -> bool {
+        let is_sent = choice.is_sent() && self.selection.matches(later) && self.admits(later);
+        let Some(receiver) = receiver else { return !is_sent };
+        let Some((_, judgement)) = choice.judged.iter().find(|(consumer, _)| consumer.name == receiver.name) else {
+            return false;
+        };
+        match judgement.state {
+            State::Unpublished | State::NotSent | State::Unsubscribed | State::Ignored | State::Quarantined => false,
+            State::Applied | State::LostInRestore | State::FinallyDiscarded => true,
+            State::Discarded | State::Doubtful(_) | State::Unknown | State::Missing => !is_sent,
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! The events that a replay holds back, because sending them could do harm.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use oncebox::operations::StoredEvent;
+use serde::{Serialize, Serializer};
+
+use super::{Replay, command};
+use crate::commands::overtaking;
+use crate::commands::repair::Conditional;
+use crate::deployment::system::System;
+use crate::tables::outbox::id_of;
+use crate::wording::{at_least, count};
+
+/// The events that are remembered for each consumer and reason.
+const MAX_EVENTS: usize = 1000;
+/// Those of them that the terminal names.
+const MAX_NAMED: usize = 20;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Reason {
+    Overtaken,
+    UnknownOrder,
+}
+
+/// Who would be harmed by an event, and why.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(super) struct Hold {
+    /// The name that selects the consumer, or `None` for the subscribers outside the selection.
+    pub(super) consumer: Option<String>,
+    pub(super) reason: Reason,
+}
+
+/// The aggregate and the id of each event. A replay can judge an event several times.
+#[derive(Debug, Default)]
+pub(crate) struct HeldBack(BTreeMap<Hold, BTreeSet<(String, String)>>);
+
+impl HeldBack {
+    pub(super) fn add(&mut self, hold: Hold, event: &StoredEvent) {
+        let events = self.0.entry(hold).or_default();
+        if events.len() < MAX_EVENTS {
+            events.insert((event.aggregate.clone(), id_of(event)));
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn lines(&self) -> Vec<String> {
+        let line = |(Hold { consumer, reason }, events): (&Hold, &BTreeSet<(String, String)>)| {
+            let who = consumer.as_deref().unwrap_or("other subscribers");
+            let number = format!("{}{}", at_least(events.len() == MAX_EVENTS), count(events.len(), "event"));
+            let why = match reason {
+                Reason::Overtaken => "that could overwrite what later events have written",
+                Reason::UnknownOrder => "whose later events could not be read",
+            };
+            let ids = Vec::from_iter(events.iter().take(MAX_NAMED).map(|(_, id)| id.as_str())).join(", ");
+            format!("{who}: {number} {why}: {ids}{}", if events.len() > MAX_NAMED { ", …" } else { "" })
+        };
+        self.0.iter().map(line).collect()
+    }
+
+    /// Returns the commands that send these events all the same.
+    pub(super) fn commands(&self, system: &System, replay: &Replay) -> BTreeSet<Conditional> {
+        let command = |replay: &Replay| command(replay, replay.after.as_deref(), &system.scope);
+        let mut commands = BTreeSet::new();
+        for Hold { reason, .. } in self.0.keys() {
+            match reason {
+                Reason::Overtaken | Reason::UnknownOrder => {
+                    commands.insert(overtaking::out_of_order(command(replay)));
+                }
+            }
+        }
+        commands
+    }
+}
+
+impl Serialize for HeldBack {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct Entry<'a> {
+            #[serde(flatten)]
+            hold: &'a Hold,
+            events: Vec<&'a String>,
+        }
+        let entries =
+            self.0.iter().map(|(hold, events)| Entry { hold, events: events.iter().map(|(_, id)| id).collect() });
+        serializer.collect_seq(entries)
+    }
+}
