@@ -124,6 +124,8 @@ impl<'a> Judge<'a> {
             let age = age.map(|age| Age { before_queue: age.before_queue && !self.is_queue_recreated, ..age });
             let records = aws.gaps.note(Records::read(aws, consumer, event, answer, partitions).await);
             **judgement = Judgement {
+                was_discarded: records.as_ref().is_some_and(|records| records.was_discarded),
+                was_edited: records.as_ref().is_some_and(|records| records.was_edited),
                 state: records
                     .map_or(State::Doubtful(Doubt::UnreadRecords), |records| decide(*reach, answer, &records, age)),
                 answer: Some(answer.clone()),

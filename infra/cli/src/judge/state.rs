@@ -54,11 +54,14 @@ pub(crate) struct Judgement {
     pub(crate) answer: Option<Answer>,
     /// Whether a doubt changes the exit status.
     pub(super) doubt_counts: bool,
+    /// What an operator has done with a message of the event, which another state or doubt can hide.
+    pub(crate) was_discarded: bool,
+    pub(crate) was_edited: bool,
 }
 
 impl Judgement {
     pub(super) fn new(state: State, answer: Option<Answer>) -> Self {
-        Self { state, answer, doubt_counts: true }
+        Self { state, answer, doubt_counts: true, was_discarded: false, was_edited: false }
     }
 
     /// Returns whether the event has a doubt that needs a person. If it is only unknown whether the event is for the consumer

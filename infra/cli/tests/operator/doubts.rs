@@ -64,6 +64,24 @@ async fn the_events_of_a_moved_handler_are_doubtful() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_plain_replay_sends_moved_events_only_on_request_and_to_one_consumer() {
+    let mut account = ledger();
+    account.links[1].filter = Some(NO_ORDERS.into());
+    let aws = account.serve().await;
+    assert_eq!(aws.tell("replay --moved --yes").0, 2, "it needs a consumer");
+    let [.., held] = ["replay --event e-1", "replay --consumer book", "replay"].map(|command| {
+        let (status, held) = aws.ask(&format!("{command} --yes"));
+        assert_eq!((status, &held["events"]), (1, &json!(0)), "{held}");
+        assert_eq!(held["held_back"], json!([{"consumer": "book", "reason": "moved", "events": ["e-1"]}]));
+        held
+    });
+    assert_eq!(
+        aws.repair(&json!({"next": [held["conditional"][0]["command"]]})),
+        [(BOOK.to_owned(), "e-1".to_owned())]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn another_consumers_row_is_no_doubt_while_it_has_the_handler() {
     let aws = ledger().serve().await;
     assert_eq!(aws.repair(&aws.ask("reconcile").1), [(BOOK.to_owned(), "e-1".to_owned())]);

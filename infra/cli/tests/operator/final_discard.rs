@@ -161,7 +161,16 @@ async fn a_plain_discard_never_counts_as_final(stack: &Stack, tool: &Tool<'_>) {
     assert_eq!(tool.run(&narrowed("replayed")).status.code(), Some(2));
 
     assert_refused(discard(tool, &["replayed"]), "`oncebox replay --event replayed --consumer billing");
-    send_copy(tool, "replayed", "billing").await;
+    let [_, held] = [&["--event", "replayed"][..], &["--consumer", "billing"]].map(|selection| {
+        let (status, held) = tool.json(&[&["replay", "--yes"], selection].concat());
+        assert!(status == 1 && held["held_back"][0]["events"] == json!(["replayed"]), "{held}");
+        held
+    });
+    stack.wait_for_empty_queue("billing").await;
+    assert!(!is_charged(stack, "replayed").await);
+
+    assert!(tool.paste(held["conditional"][0]["command"].as_str().unwrap(), "--yes").status.success());
+    stack.wait_for_empty_queue("billing").await;
     assert!(is_charged(stack, "replayed").await);
     assert_refused(discard(tool, &["replayed"]), "has been applied");
 }

@@ -193,13 +193,15 @@ async fn the_replay_of_a_trace_is_printed_once_for_an_entity() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_without_the_flag_sends_all_but_refused_events_and_warns() {
+async fn a_replay_without_the_flag_holds_back_discarded_and_edited_events() {
     let (aws, _) = mixed(5, 0, BILLING).await;
     let (status, told) = aws.tell("replay --consumer billing");
-    assert!(status == 2 && told.contains("with 1 discarded and 6 doubtful, which --missing would leave out"), "{told}");
+    assert!(status == 2 && told.contains("with 5 doubtful, which --missing would leave out"), "{told}");
 
-    assert_eq!(aws.ask("replay --consumer billing --yes").1["cautions"].as_array().unwrap().len(), 2);
-    let is_sent = |case| ![Case::Unpublished, Case::NotRouted, Case::Refused].contains(&case);
+    let (status, replayed) = aws.ask("replay --consumer billing --yes");
+    assert_eq!((status, replayed["conditional"].as_array().unwrap().len()), (1, 3), "{replayed}");
+    let held = [Case::QuarantinedAgain, Case::Discarded, Case::Edited];
+    let is_sent = |case| ![Case::Unpublished, Case::NotRouted, Case::Refused].contains(&case) && !held.contains(&case);
     let expected = TABLE.iter().enumerate().filter(|(_, row)| is_sent(row.0)).map(|(number, _)| format!("e-{number}"));
     assert_eq!(BTreeSet::from_iter(ids(aws.account().sent.clone())), expected.collect());
     assert_eq!(aws.tell("replay --missing").0, 2, "it needs a consumer");

@@ -281,6 +281,8 @@ async fn another_services_events_are_sent_only_if_the_subscription_is_known_to_t
 
     aws.account().links[1].filter = Some(r#"{"data": {"tenant": [{"sounds-like": "acme"}]}}"#.into());
     assert_eq!([replay(&aws, ""), replay(&aws, "--event e-2")].concat(), ["e-2"]);
+    let (_, with_both) = aws.ask("replay --stack shop --stack ledger --consumer book --yes");
+    assert!(aws.account().sent.is_empty() && with_both["left_out"].to_string().contains("filter"), "{with_both}");
 
     aws.account().route("shop", json!({"*": [BUS]}));
     aws.account().subscribe(BOOK, BUS).transforms = true;

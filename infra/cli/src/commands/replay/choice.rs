@@ -15,7 +15,7 @@ use crate::aws::address::Address;
 use crate::commands::overtaking;
 use crate::deployment::subscriptions::Reach;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Function, System};
-use crate::judge::{Judge, Judgement, State};
+use crate::judge::{Doubt, Judge, Judgement, State};
 use crate::tables::kept_events::BATCH;
 
 pub(super) struct Chooser<'a> {
@@ -80,10 +80,27 @@ impl<'a> Chooser<'a> {
             for (place, judgement) in judgements {
                 let Some(choice) = choices.get_mut(place) else { continue };
                 choice.is_skipped |= self.options.missing && !judgement.state.is_replayed();
+                choice.holds.extend(self.repeats_effect(&judgement).map(|reason| self.hold(Some(consumer), reason)));
                 choice.judged.push((consumer, judgement));
             }
         }
         choices
+    }
+
+    /// Returns why the event's effect can have happened without an inbox row, unless the operator has decided to send it.
+    fn repeats_effect(&self, Judgement { state, was_discarded, was_edited, .. }: &Judgement) -> Option<Reason> {
+        // No such decision covers a whole topic.
+        let is_named = self.source.only.is_some() && self.options.events.event.is_some();
+        if is_named || self.options.missing || !self.can_have_effect(state) {
+            return None;
+        }
+        let has_moved = matches!(state, State::Doubtful(Doubt::Moved(_) | Doubt::UnknownHandlers(_)));
+        let reasons = [
+            (*was_discarded, Reason::Discarded),
+            (*was_edited, Reason::Edited),
+            (has_moved && !self.options.moved, Reason::Moved),
+        ];
+        reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
     }
 
     fn hold(&self, consumer: Option<&Function>, reason: Reason) -> Hold {

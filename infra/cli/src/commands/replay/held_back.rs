@@ -6,6 +6,7 @@ use oncebox::operations::StoredEvent;
 use serde::{Serialize, Serializer};
 
 use super::{Replay, command};
+use crate::commands::events::{self, Events};
 use crate::commands::overtaking;
 use crate::commands::repair::Conditional;
 use crate::deployment::system::System;
@@ -20,6 +21,9 @@ const MAX_NAMED: usize = 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Reason {
+    Discarded,
+    Edited,
+    Moved,
     Overtaken,
     UnknownOrder,
 }
@@ -53,6 +57,9 @@ impl HeldBack {
             let who = consumer.as_deref().unwrap_or("other subscribers");
             let number = format!("{}{}", at_least(events.len() == MAX_EVENTS), count(events.len(), "event"));
             let why = match reason {
+                Reason::Discarded => "that an operator has discarded",
+                Reason::Edited => "that an operator has edited",
+                Reason::Moved => "that another consumer has handled, from which the handler can have moved",
                 Reason::Overtaken => "that could overwrite what later events have written",
                 Reason::UnknownOrder => "whose later events could not be read",
             };
@@ -66,8 +73,23 @@ impl HeldBack {
     pub(super) fn commands(&self, system: &System, replay: &Replay) -> BTreeSet<Conditional> {
         let command = |replay: &Replay| command(replay, replay.after.as_deref(), &system.scope);
         let mut commands = BTreeSet::new();
-        for Hold { reason, .. } in self.0.keys() {
+        for (Hold { consumer, reason }, held) in &self.0 {
+            let to_consumer = Replay { consumer: consumer.clone(), ..replay.clone() };
+            let who = consumer.as_deref().unwrap_or_default();
             match reason {
+                Reason::Discarded | Reason::Edited => {
+                    let condition =
+                        format!("{who} must apply the event, and it was not applied by hand or after an edit");
+                    commands.extend(held.iter().take(MAX_NAMED).map(|(aggregate, id)| {
+                        let aggregate = events::aggregate(aggregate).ok();
+                        let events = Events { aggregate, event: Some(id.clone()), ..Events::default() };
+                        Conditional::new(&condition, command(&Replay { events, after: None, ..to_consumer.clone() }))
+                    }));
+                }
+                Reason::Moved => {
+                    let condition = format!("{who} is catching up, and does not repeat the other consumer's effects");
+                    commands.insert(Conditional::new(condition, command(&Replay { moved: true, ..to_consumer })));
+                }
                 Reason::Overtaken | Reason::UnknownOrder => {
                     commands.insert(overtaking::out_of_order(command(replay)));
                 }

@@ -52,6 +52,9 @@ pub(crate) struct Replay {
     /// Also send what is older than the queue. Only if the queue was created again, and the consumer has kept its name and handlers
     #[arg(long, requires = "missing", conflicts_with = "restore")]
     pub(crate) queue_recreated: bool,
+    /// Also send what another consumer has handled and no longer takes. Only if this consumer does not repeat its effects
+    #[arg(long, requires = "consumer", conflicts_with_all = ["missing", "restore"])]
+    pub(crate) moved: bool,
     /// Also send events to a FIFO queue after later ones of their entities. Only if the order does not matter, or with `Upsert::next`
     #[arg(long, conflicts_with = "restore")]
     pub(crate) out_of_order: bool,
@@ -151,6 +154,10 @@ pub(crate) async fn run(
     };
     plan.forecast(start.clone(), &mut replayed).await?;
     replayed.conditional = replayed.held_back.commands(system, replay);
+    if replay.consumer.is_none() && !replayed.held_back.is_empty() {
+        let others = "no subscriber gets an event that is held back; reconcile shows which consumers lack one";
+        replayed.left_out.push(others.to_owned());
+    }
     replayed.is_unjudged = replay.missing && aws.gaps.has(Weight::Failure);
     if let Some((kept_from, gap)) = replay.events.expired(aws, &replayed.kept) {
         replayed.kept_from = Some(kept_from);
@@ -201,11 +208,9 @@ impl Replayed {
         if self.only_missing || self.cautions.is_empty() {
             return format!("Publish {events} again?");
         }
-        format!(
-            "Publish {events} again, with {} discarded and {} doubtful, which --missing would leave out?",
-            of("discarded"),
-            of("doubtful")
-        )
+        let risks = ["discarded", "doubtful"].into_iter().filter(|risk| of(risk) > 0);
+        let risks = Vec::from_iter(risks.map(|risk| format!("{} {risk}", of(risk)))).join(" and ");
+        format!("Publish {events} again, with {risks}, which --missing would leave out?")
     }
 }
 
@@ -231,6 +236,7 @@ fn command(replay: &Replay, after: Option<&str>, scope: &Options) -> Command {
         .with_each("consumer", &replay.consumer)
         .with_flag("missing", replay.missing)
         .with_flag("queue-recreated", replay.queue_recreated)
+        .with_flag("moved", replay.moved)
         .with_flag("out-of-order", replay.out_of_order)
         .with_each("outbox", &replay.outbox)
         .with("rate", &replay.rate.to_string())

@@ -19,8 +19,7 @@ pub(super) struct Source<'a> {
     pub(super) outbox: &'a Outbox,
     /// The consumer whose queue gets the events. Without one, they take their usual routes.
     pub(super) only: Option<&'a Function>,
-    /// Whether the table is another service's, whose events can be those of other tenants. Only `--outbox` and `--missing` make
-    /// that distinction, so that released scripts send what they did.
+    /// Whether the table is another service's, whose events can be those of other tenants.
     is_foreign: bool,
     names_event: bool,
 }
@@ -48,8 +47,7 @@ impl<'a> Source<'a> {
             return Err(Failure::Failed(unread.problem.clone().into()));
         }
 
-        let is_foreign =
-            (replay.outbox.is_some() || replay.missing) && only.is_some_and(|consumer| outbox.is_foreign_to(consumer));
+        let is_foreign = only.is_some_and(|consumer| outbox.is_foreign_to(consumer));
         if let Some(consumer) = only.filter(|_| is_foreign || replay.missing)
             && !connections.subscriptions.any_leads_to(&outbox.routes, consumer)
             && let Some(broken) =
