@@ -13,7 +13,7 @@ fn allocations(members: u32) -> u64 {
         memory.put_item("shows", item([("id", text("a")), ("seats", AttributeValue::Ns(seats))]));
     };
     store_set(999_998);
-    let shows = Table::new("shows", ["id"]);
+    let shows = Table::new("shows", ["id"]).unchecked();
     let decide = async |reads: Reads| {
         reads.get_item::<Value>(&shows, "a").await?;
         store_set(999_999);

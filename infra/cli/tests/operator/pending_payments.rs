@@ -95,7 +95,7 @@ pub(crate) async fn the_printed_choice_books_a_pending_payment_without_a_second_
 
         let as_powershell = Vec::from_iter(format!("\u{feff}{FINAL_BODY}").encode_utf16().flat_map(u16::to_le_bytes));
         std::fs::write(&file, if order == "empty" { as_powershell } else { FINAL_BODY.into() }).unwrap();
-        let completed = with_file("--yes --header 'Location: https://bank.test/1'");
+        let completed = with_file("--yes --header Location:https://bank.test/1");
         assert!(completed.status.success(), "{completed:?}");
         assert_eq!(call().await["response_body"].as_b().unwrap().as_ref(), FINAL_BODY.as_bytes());
         assert_eq!(call().await["response_headers"].as_l().unwrap(), &[text("location"), text("https://bank.test/1")]);

@@ -45,12 +45,11 @@ fn bank(accounts: usize, has_checks: bool) -> System {
             "read and move" if amount(&reads, &amounts, &from).await? > 0 => moved,
             "ask to move" => Effects::new().emit(asked("move")),
             _ => {
-                let (mut sum, mut effects) = (0, Effects::new());
+                let (mut sum, summed) = (0, if has_checks { amounts.clone() } else { amounts.unchecked() });
                 for id in (1..=accounts).map(|account| account.to_string()) {
-                    sum += amount(&reads, &amounts, &id).await?;
-                    effects = if has_checks { effects.apply(amounts.item(&id)) } else { effects };
+                    sum += amount(&reads, &summed, &id).await?;
                 }
-                effects.apply(amounts.item("sum").set("amount", sum))
+                Effects::new().apply(amounts.item("sum").set("amount", sum))
             }
         })
     };
@@ -80,10 +79,10 @@ fn a_sum_beside_a_transfer_is_wrong_unless_its_items_are_checked() {
 }
 
 #[test]
-fn an_event_that_depends_on_a_number_with_a_floor_is_missed() {
+fn an_event_that_depends_on_an_unchecked_number_with_a_floor_is_missed() {
     let shop = |stock: i64, has_floor: bool| {
         let sell = move |_: Message<Asked>, reads: Reads, amounts: Table| async move {
-            let left = amount(&reads, &amounts, "stock").await?;
+            let left = amount(&reads, &amounts.unchecked(), "stock").await?;
             let take = amounts.item("stock").subtract("amount", 1);
             let take = Effects::new().apply(if has_floor { take.leaving_at_least(0) } else { take });
             Ok::<_, HandlerError>(match left {

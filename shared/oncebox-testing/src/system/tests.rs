@@ -160,7 +160,7 @@ fn a_race_on_an_item_that_is_only_read_is_found() {
     fn winners<const CHECKS: bool>(env: &Env) -> impl Function {
         let win = async |event: Message<Placed>, reads: Reads, orders: Table| -> Handled {
             let other = if event.id == "o-1" { "o-2" } else { "o-1" };
-            let wins = reads.get_item::<Value>(&orders, other).await?.is_none();
+            let wins = reads.get_item::<Value>(&orders.unchecked(), other).await?.is_none();
             let effects = Effects::new().apply(orders.item(&event.id).set("wins", wins));
             Ok(if CHECKS { effects.apply(orders.item(other)) } else { effects })
         };

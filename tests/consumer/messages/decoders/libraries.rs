@@ -151,7 +151,7 @@ fn a_missing_field_is_reported_with_its_cause() {
         (by_body().extension("tenant", attribute("Tenant")), notification("Paid"), "found no extension in"),
     ] {
         let (logs, _guard) = Capture::start("warn");
-        accepting(decoder).when(sent).republished();
+        let _expected = accepting(decoder).when(sent).republished().kit().mistakes();
         assert_eq!(logs.text().matches(cause).count(), 1, "{}", logs.text());
     }
     for (decoder, cause) in [
@@ -195,6 +195,7 @@ fn inherited_attributes_that_do_not_fit_stay_extensions_if_that_is_allowed() {
     let eight = ["a", "b", "c", "d", "e", "f", "g", "h"];
     let mut members = Value::from_iter(eight.map(|name| (name, "1")));
     members["messageattributes"] = json!(eight);
+    members["data"] = json!(Payment { account: "a".to_owned(), handler: Pay });
     let emit = |event: oncebox::prelude::Message<Payment>| async move {
         let event = oncebox::event::Emit::new(&*event).attribute("plan", "paid").attribute("h", "2");
         Ok::<_, oncebox::prelude::HandlerError>(oncebox::prelude::Effects::new().emit(event))

@@ -22,7 +22,8 @@ async fn project(event: Message<Value>) -> Result<UpsertNext, HandlerError> {
 
 fn projection() -> Shop {
     let mut shop = Shop::new();
-    shop.configure = |builder| builder.on_type("Next", project).on_unhandled(|event| event.sequence.map(next));
+    shop.configure =
+        |builder| builder.on_type("Next", project).ignore(["Skipped"]).on_unhandled(|event| event.sequence.map(next));
     shop
 }
 
