@@ -44,7 +44,9 @@ async fn events_are_published_and_their_rows_deleted_before_the_commit_returns()
 #[tokio::test(start_paused = true)]
 async fn only_the_relay_publishes_events_with_a_fifo_destination() {
     let fixture = Fixture::new();
-    outbox(&fixture).commit(transaction(["Fifo", "Both"])).await.unwrap();
+    for route in ["Fifo", "Both"] {
+        outbox(&fixture).commit(transaction([route])).await.unwrap();
+    }
     assert!(fixture.publisher.accepted().is_empty());
     assert_eq!(fixture.deliver().await, None);
     assert_eq!((fixture.accepted_by(FIFO).len(), fixture.accepted_by(STANDARD).len()), (2, 1));

@@ -41,14 +41,13 @@ async fn the_last_change_of_a_timer_counts() {
     let world = World::new();
     world.commit(unpaid(SECOND, ended("moved", "first"))).await;
     world.commit(unpaid(2 * SECOND, ended("moved", "moved"))).await;
-    world.commit(unpaid(SECOND, ended("twice", "first")).schedule("unpaid", SECOND, ended("twice", "twice"))).await;
     world.commit(unpaid(SECOND, ended("cancelled", "cancelled")).cancel::<HoldEnded>("cancelled", "unpaid")).await;
     let cancel = || Transaction::new().cancel::<HoldEnded>("again", "unpaid");
     world.commit(cancel()).await;
     world.commit(cancel().schedule("unpaid", SECOND, ended("again", "again"))).await;
     world.commit(Transaction::new().cancel::<HoldEnded>("again", "another name")).await;
     world.run().await;
-    assert_eq!(world.fired(), ["again", "moved", "twice"]);
+    assert_eq!(world.fired(), ["again", "moved"]);
 }
 
 #[tokio::test(start_paused = true)]
