@@ -139,7 +139,7 @@ async fn a_reported_mistake_is_named_with_its_function() {
 /// An earlier release, or another function of the namespace, has written the metric.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_warning_of_a_function_keeps_the_exit_status_and_hides_no_mistake() {
-    for (counted, expected) in [("guard-keeps-failing", 0), ("guard-dropped", 1)] {
+    for (counted, expected) in [("guard-keeps-failing", 0), ("unchecked-read", 1)] {
         let aws = FakeAws::start(1, move |call, answer| {
             answer.cbor = call.metric("Mistakes", 3.0);
             if call.name == "FilterLogEvents" {
