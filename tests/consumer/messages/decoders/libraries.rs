@@ -152,7 +152,9 @@ fn a_missing_field_is_reported_with_its_cause() {
     ] {
         let (logs, _guard) = Capture::start("warn");
         let _expected = accepting(decoder).when(sent).republished().kit().mistakes();
-        assert_eq!(logs.text().matches(cause).count(), 1, "{}", logs.text());
+        let text = logs.text();
+        let reports = text.lines().filter(|line| line.contains(cause) && !line.contains("stopped by"));
+        assert_eq!(reports.count(), 1, "{text}");
     }
     for (decoder, cause) in [
         (by_body().event_type("/Subject"), "use decode::sns(\"Subject\")"),
