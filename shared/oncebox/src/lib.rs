@@ -80,7 +80,8 @@
 //! |---|---|
 //! | create an item | [`insert`](dynamodb::Table::insert) |
 //! | change an item | [`item`](dynamodb::Table::item), then [`set`](dynamodb::Write::set), [`add`](dynamodb::Write::add), [`subtract`](dynamodb::Write::subtract) or [`remove`](dynamodb::Write::remove) |
-//! | replace an item, and erase the attributes that your struct lacks | [`put`](dynamodb::Table::put) |
+//! | write the changes of a struct that you have read | [`put`](dynamodb::Table::put) |
+//! | replace an item, and erase the attributes that your struct lacks | [`replace`](dynamodb::Table::replace) |
 //! | delete an item | [`item`](dynamodb::Table::item), then [`delete`](dynamodb::Write::delete) |
 //! | add a condition | [`if_exists`](dynamodb::Write::if_exists), [`if_eq`](dynamodb::Write::if_eq), [`leaving_at_least`](dynamodb::Write::leaving_at_least) and others |
 //!

@@ -114,12 +114,12 @@ impl ClientCall {
 
     /// Sets the effects of the call's output (default: none), which are committed together with the inbox key.
     ///
-    /// No read guards a call, so two events that read one balance both pay it out. If stored data decides whether to call, or for how
-    /// much, let one handler change the item and emit an event. Build the call from that event alone. That is rule 3 of the manual's
-    /// "Write a consumer".
+    /// A handler that reads and returns a call with `then` is stopped, because two events that read one balance would both pay it
+    /// out. Let one handler change the item and emit an event, and build the call from that event alone. That is rule 3 of the
+    /// manual's "Write a consumer".
     ///
-    /// What the handler has read does not guard the writes of `then`. Read the item again with the `Reads` that `then` gets, or
-    /// use [`add`](crate::dynamodb::Write::add). Otherwise, the update of another writer can be lost.
+    /// Data that decides nothing, such as an address, can come from an [unchecked](crate::dynamodb::Table::unchecked) table. Such a
+    /// read guards no write of `then`, so read the item again with the `Reads` that `then` gets.
     ///
     /// [`Response::json`] returns the output, which can have 128 KiB as JSON, and [`Response::request_body`] has the
     /// stored input of an idempotent call. `then` can run more than once, so it must only return effects.

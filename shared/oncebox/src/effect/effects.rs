@@ -58,7 +58,7 @@ impl Effects {
         Self::default()
     }
 
-    /// Adds a write of a [`Table`](crate::dynamodb::Table). If it has a mistake, the event is quarantined with the cause.
+    /// Adds a write of a [`Table`](crate::dynamodb::Table). If it is invalid, the event is quarantined with the cause.
     pub fn apply(self, write: Write) -> Self {
         self.apply_or(write, OnConditionFailed::Rerun)
     }

@@ -74,12 +74,12 @@ impl HttpCall {
     /// `then` runs only for 2xx and the statuses of [`accept_status`](Self::accept_status). After another status, such as
     /// 400, nothing is written.
     ///
-    /// No read guards a call, so two events that read one balance both pay it out. If stored data decides whether to call, or for how
-    /// much, let one handler change the item and emit an event. Build the request from that event alone. That is rule 3 of the manual's
-    /// "Write a consumer".
+    /// A handler that reads and returns a call with `then` is stopped, because two events that read one balance would both pay it
+    /// out. Let one handler change the item and emit an event, and build the request from that event alone. That is rule 3 of the
+    /// manual's "Write a consumer".
     ///
-    /// What the handler has read does not guard the writes of `then`. Read the item again with the `Reads` that `then` gets, or
-    /// use [`add`](crate::dynamodb::Write::add). Otherwise, the update of another writer can be lost.
+    /// Data that decides nothing, such as an address, can come from an [unchecked](crate::dynamodb::Table::unchecked) table. Such a
+    /// read guards no write of `then`, so read the item again with the `Reads` that `then` gets.
     ///
     /// `then` can run more than once, so it must only return effects. An error retries or quarantines the event, but
     /// the provider does not carry out the call again. If a refusal should lead to a new call, report it in

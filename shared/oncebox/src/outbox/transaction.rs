@@ -50,7 +50,7 @@ impl Transaction {
         self.request.as_ref().map(|request| &request.response)
     }
 
-    /// Adds a write of a [`Table`](crate::dynamodb::Table). If it has a mistake, the commit fails with
+    /// Adds a write of a [`Table`](crate::dynamodb::Table). If it is invalid, the commit fails with
     /// [`CommitError::Invalid`](super::CommitError::Invalid).
     pub fn apply(mut self, write: Write) -> Self {
         self.actions.push(Action::Typed(write));
@@ -73,7 +73,7 @@ impl Transaction {
     /// [timers table](super::Outbox::timers).
     ///
     /// The event's aggregate, its type and `name` identify the timer. Scheduling the same timer again replaces its time and
-    /// its event. If one transaction changes a timer twice, the last change counts.
+    /// its event. A transaction that schedules one timer twice is stopped. Of a schedule and a cancel, the last one counts.
     ///
     /// The event's `time` is the due time. It has no `sequence`, which would be outdated by then.
     pub fn schedule(mut self, name: impl Into<String>, due: impl Into<Due>, event: impl Into<Emit>) -> Self {
