@@ -21,10 +21,10 @@ RELEASES = runpy.run_path(str(ROOT / "tests" / "compat" / "releases.py"))
 
 
 class Upgrade(unittest.TestCase):
-    def test_new_modules_and_a_switch_to_fifo_in_one_apply_keep_every_resource_and_message(self):
+    def test_new_modules_and_a_switch_to_fifo_in_one_apply_keep_every_resource_row_and_message(self):
         self.update(RELEASES["NEWEST"])
 
-    def test_a_state_without_routes_keeps_every_resource_and_message(self):
+    def test_a_state_without_routes_keeps_every_resource_row_and_message(self):
         self.update(RELEASES["BEFORE_ROUTES"])
 
     def update(self, commit):
@@ -35,24 +35,33 @@ class Upgrade(unittest.TestCase):
         folder = copied / "tests" / "system"
         with zipfile.ZipFile(folder / "code.zip", "w") as code:
             code.writestr("bootstrap", "")
+        system = folder / "main.tf"
+        system.write_text(re.sub(r"(?m)^ +keep_days +=.*\n", "", system.read_text()))  # which these releases do not require
         terraform, aws = Configuration(folder, endpoint), clients(endpoint)
         terraform.apply()
         queue = terraform.resources()["module.billing.aws_sqs_queue.this"]["attributes"]["url"]
         aws["sqs"].send_message(QueueUrl=queue, MessageBody="waits", DelaySeconds=900)
+        tables = [each["attributes"] for each in terraform.resources().values() if each["type"] == "aws_dynamodb_table"]
+        for table in tables:
+            keys = filter(None, (table["hash_key"], table["range_key"]))
+            aws["dynamodb"].put_item(TableName=table["name"], Item={key: {"S": "kept"} for key in keys})
 
         for name in ("modules", "internal"):
             shutil.rmtree(copied / name)
             shutil.copytree(FOLDER / name, copied / name)
         terraform.run("get")
+        [refusal] = errors(terraform.plan("-refresh=false"))
+        self.assertIn('"keep_days" is required', refusal["detail"])
+        system.write_text(system.read_text().replace('"../../modules/outbox"', '"../../modules/outbox"\n  keep_days = 0'))
         planned = changes(terraform.plan())
         self.assertEqual({address: action for address, action in planned.items() if action not in ("create", "update")}, {})
 
-        system = folder / "main.tf"
         text = re.sub(r"(?m)^ +fifo +=.*\n", "", system.read_text())  # which newer releases have
         system.write_text(text.replace('"../../modules/outbox"', '"../../modules/outbox"\n  fifo = true'))
         applied = changes(terraform.apply())
         self.assertEqual((set(applied.values()), applied["module.billing.aws_sqs_queue.fifo[0]"]), ({"create", "update"}, "create"))
         self.assertEqual(depth(aws, queue), 1)
+        self.assertEqual({aws["dynamodb"].scan(TableName=table["name"])["Count"] for table in tables}, {1})
 
         system.write_text(system.read_text().replace('module "billing" {', 'module "billing" {\n  queue_name = "shop-billing"'))
         [refusal] = errors(terraform.plan("-refresh=false", "-var=billing=invoices"))
