@@ -39,6 +39,7 @@ jobs:
           - { make: check-services }
           - { make: check-shells, zsh: true }
           - { make: check-terraform, micromamba: true }
+          - { make: check-upgrade, node: true }
           - { make: check-whole }
           - { make: compat }
           - { make: explore }

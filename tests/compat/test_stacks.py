@@ -44,20 +44,20 @@ def with_required_parameters(text):
     return text
 
 
-class Stacks(unittest.TestCase):
+def stores(file):
+    """Returns the type and the fixed properties of each table, queue, topic and subscription that CDK has synthesized."""
+    return {
+        name: json.dumps([each["Type"], *map(each.get("Properties", {}).get, FIXED[each["Type"]])])
+        for name, each in json.loads(file.read_text())["Resources"].items()
+        if each["Type"] in FIXED
+    }
+
+
+class Updates(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.aws = clients(cls.enterClassContext(Emulator(ROOT / ".local")).endpoint)
         cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
-
-    def starter(self, parent, timers=False, applications=ROOT):
-        """Returns the starter's template of a checkout, beside the nested applications of another."""
-        folder = Path(tempfile.mkdtemp(dir=self.folder))
-        shutil.copytree(applications / STARTER / "oncebox", folder / "oncebox")
-        text = (parent / STARTER / "template.yaml").read_text()
-        text = with_required_parameters(text) if applications == ROOT else text
-        (folder / "template.yaml").write_text(text.replace("Timers: 'false'", "Timers: 'true'") if timers else text)
-        return folder / "template.yaml"
 
     def apply(self, operation, name, file):
         template = Template.read(file)
@@ -84,6 +84,17 @@ class Stacks(unittest.TestCase):
             self.assertEqual([queue for queue in queues if not depth(self.aws, queue)], [], number)
         return after
 
+
+class Stacks(Updates):
+    def starter(self, parent, timers=False, applications=ROOT):
+        """Returns the starter's template of a checkout, beside the nested applications of another."""
+        folder = Path(tempfile.mkdtemp(dir=self.folder))
+        shutil.copytree(applications / STARTER / "oncebox", folder / "oncebox")
+        text = (parent / STARTER / "template.yaml").read_text()
+        text = with_required_parameters(text) if applications == ROOT else text
+        (folder / "template.yaml").write_text(text.replace("Timers: 'false'", "Timers: 'true'") if timers else text)
+        return folder / "template.yaml"
+
     def test_the_starter_gets_new_applications_then_shared_then_timers(self):
         released = sources(BEFORE_TIMERS)
         updates = (self.starter(released), self.starter(ROOT), self.starter(ROOT, timers=True))
@@ -104,15 +115,7 @@ class Stacks(unittest.TestCase):
 
     def test_the_constructs_keep_their_logical_ids_and_fixed_properties(self):
         """The tests of the constructs keep this file up to date, and check that timers change none of its tables and queues."""
-
-        def stores(checkout):
-            resources = json.loads((checkout / "infra/cdk/test/snapshot.json").read_text())["Resources"]
-            return {
-                name: json.dumps([each["Type"], *map(each.get("Properties", {}).get, FIXED[each["Type"]])])
-                for name, each in resources.items()
-                if each["Type"] in FIXED
-            }
-
+        snapshot = "infra/cdk/test/snapshot.json"
         for commit in (BEFORE_ROUTES, NEWEST):
-            self.assertGreater(len(released := stores(sources(commit))), 8)
-            self.assertLessEqual(released.items(), stores(ROOT).items(), commit)
+            self.assertGreater(len(released := stores(sources(commit) / snapshot)), 8)
+            self.assertLessEqual(released.items(), stores(ROOT / snapshot).items(), commit)
