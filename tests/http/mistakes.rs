@@ -62,7 +62,7 @@ fn a_method_that_has_no_effect_stops_the_call() {
 }
 
 #[test]
-fn a_second_form_stops_the_call_and_another_body_does_not() {
+fn a_second_body_stops_the_call() {
     fn with_amount() -> Request {
         Request::post("/refunds").form(&[("amount", "5")]).unwrap()
     }
@@ -70,10 +70,11 @@ fn a_second_form_stops_the_call_and_another_body_does_not() {
         HttpCall::idempotent(request.unwrap(), KEY_LIFETIME)
     }
     assert_stopped(|| call(with_amount().form(&[("charge", "c")])), "a second .form");
+    assert_stopped(|| call(with_amount().json(&7)), "replaces the first body");
+    assert_stopped(|| call(Request::post("/").json(&7).unwrap().json(&8)), "replaces the first body");
+    assert_stopped(|| call(Ok(with_amount().body("x"))), "replaces the first body");
     let assert_sent = |call, body: &str| assert_eq!(sent(call).body().unwrap().as_bytes().unwrap(), body.as_bytes());
     assert_sent(|| call(Request::post("/").form(&[("amount", "5"), ("charge", "c")])), "amount=5&charge=c");
-    assert_sent(|| call(with_amount().json(&7)), "7");
-    assert_sent(|| call(with_amount().body("x").form(&[("charge", "c")])), "charge=c");
 
     // A stored request must equal the one that the next delivery builds.
     let stored = Request::post("/refunds").header("content-type", "application/x-www-form-urlencoded").body("amount=5");

@@ -3,8 +3,10 @@
 //! The end of a name says what its value is, so `new_password` is a secret and `password_changed_at` is not. Case and
 //! separators do not count, so `DD-API-KEY`, `api_key` and `apiKey` end alike.
 
-/// What a secret's name ends with, whatever comes before.
-const SECRETS: [&str; 6] = ["secret", "password", "passwd", "passphrase", "pwd", "jwt"];
+/// What a password's name ends with, whatever comes before.
+const PASSWORDS: [&str; 5] = ["password", "passwd", "passphrase", "passcode", "pwd"];
+/// The same for other secrets.
+const SECRETS: [&str; 2] = ["secret", "jwt"];
 /// The whole names of secrets whose ends are harmless elsewhere, as in `payment_authorization`.
 const LOGINS: [&str; 2] = ["xauth", "xauthorization"];
 /// The kinds of keys that are secret. Most other keys identify something, as `Idempotency-Key` does.
@@ -46,15 +48,21 @@ const PUBLIC_TOKENS: [&str; 16] = [
 pub(crate) fn is_secret(name: &str) -> bool {
     let name = name.to_ascii_lowercase().replace(|char: char| !char.is_alphanumeric(), "");
     let ends_with = |text: &str, ends: &[&str]| ends.iter().any(|end| text.ends_with(end));
-    ends_with(&name, &SECRETS)
+    ends_with(&name, &PASSWORDS)
+        || ends_with(&name, &SECRETS)
         || LOGINS.contains(&name.as_str())
         || name.strip_suffix("key").is_some_and(|kind| ends_with(kind, &SECRET_KEYS))
         || name.strip_suffix("token").is_some_and(|kind| !ends_with(kind, &PUBLIC_TOKENS))
 }
 
+/// Returns whether a parameter of a URL has a secret. A flag such as `include_token=true` has none.
+#[cfg(any(feature = "http", feature = "router"))]
+pub(crate) fn is_secret_parameter(name: &str, value: &str) -> bool {
+    is_secret(name) && !["", "true", "false"].contains(&value)
+}
+
 /// Returns whether `name` says that its value is a secret that a person has chosen, so that its hash can confirm a guess.
 pub(crate) fn is_password(name: &str) -> bool {
-    const PASSWORDS: [&str; 5] = ["password", "passwd", "passphrase", "passcode", "pwd"];
     /// What forms append if they have several fields for passwords.
     const ROLES: [&str; 12] = [
         "",
@@ -98,7 +106,7 @@ mod tests {
     fn the_end_of_a_name_says_whether_it_is_a_secret() {
         let secrets = "x-api-key DD-API-KEY api_key apiKey Ocp-Apim-Subscription-Key token access_token PRIVATE-TOKEN \
                        x-amz-security-token x-session-token client_secret password newPassword user[password] \
-                       X-Authorization X-Auth jwt";
+                       X-Authorization X-Auth jwt passcode";
         for name in secrets.split(' ') {
             assert!(is_secret(name), "{name}");
         }

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::effect::error::HandlerError;
 use crate::event::inspect;
-use crate::secrets::is_secret;
+use crate::secrets::{is_secret, is_secret_parameter};
 use crate::telemetry::{Mistake, redacted_name};
 
 /// Bytes of a request body, which is stored together with the response in one item of at most 400 KB.
@@ -61,18 +61,6 @@ pub struct Request {
     /// Why `segment` or `suffix` has refused a value. Such a request is never stored or sent.
     #[debug(skip)]
     pub(crate) invalid_path: Option<&'static str>,
-    #[debug(skip)]
-    pub(crate) has_form: HasForm,
-}
-
-/// Whether `form` has set the body. That is not stored, and so no part of a request's value.
-#[derive(Clone, Default, Eq)]
-pub(crate) struct HasForm(bool);
-
-impl PartialEq for HasForm {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
 }
 
 impl Request {
@@ -93,7 +81,7 @@ impl Request {
     ///
     /// `/`, `?`, `&`, `+` and `..` keep their meaning in `path`, so never put data into it with `format!`.
     pub fn with_encoded_path(method: Method, path: String) -> Self {
-        Self { method, path, headers: Vec::new(), body: Vec::new(), invalid_path: None, has_form: HasForm(false) }
+        Self { method, path, headers: Vec::new(), body: Vec::new(), invalid_path: None }
     }
 
     /// Encodes `value` and appends it to the path as one segment, before any query.
@@ -182,9 +170,13 @@ impl Request {
         self
     }
 
-    /// Sets the body.
+    /// Sets the body. A second body, also from [`json`](Self::json) or [`form`](Self::form), stops the call.
     pub fn body(self, body: impl Into<Vec<u8>>) -> Self {
-        Self { body: body.into(), has_form: HasForm(false), ..self }
+        if !self.body.is_empty() {
+            Mistake::CallSettingIgnored
+                .report("a second .form(…), .json(…) or .body(…) replaces the first body; pass all fields at once");
+        }
+        Self { body: body.into(), ..self }
     }
 
     /// Sets a JSON body, and the content type `application/json` unless the request has one.
@@ -201,7 +193,7 @@ impl Request {
     }
 
     /// Sets a form as the body, and the content type `application/x-www-form-urlencoded` unless the request has one.
-    /// `pairs` is a list of names and values, a map or a struct. Pass all pairs at once, because a second form stops the call.
+    /// `pairs` is a list of names and values, a map or a struct.
     ///
     /// # Errors
     /// Returns a permanent error if `pairs` has another shape, or a nested value.
@@ -215,13 +207,7 @@ impl Request {
     /// ```
     pub fn form<T: Serialize + ?Sized>(self, pairs: &T) -> Result<Self, HandlerError> {
         let body = encode_pairs("form", pairs)?;
-        if self.has_form.0 {
-            Mistake::CallSettingIgnored.report("a second .form(…) replaces the first; pass all pairs to one .form(…)");
-        }
-        Ok(Self {
-            has_form: HasForm(true),
-            ..self.default_content_type("application/x-www-form-urlencoded").body(body)
-        })
+        Ok(self.default_content_type("application/x-www-form-urlencoded").body(body))
     }
 
     fn default_content_type(self, content_type: &str) -> Self {
@@ -235,8 +221,7 @@ impl Request {
             Mistake::SecretInHeader
                 .report(format_args!("the header {} would be stored with the pending call", redacted_name(name)));
         }
-        let has_content = |value: &str| !["", "true", "false"].contains(&value);
-        for (name, _) in built.url().query_pairs().filter(|(name, value)| is_secret(name) && has_content(value)) {
+        for (name, _) in built.url().query_pairs().filter(|(name, value)| is_secret_parameter(name, value)) {
             let name = redacted_name(&name);
             Mistake::SecretInQuery
                 .report(format_args!("the parameter {name} of a query would be stored with the pending call"));
