@@ -165,3 +165,19 @@ fn a_front_end_with_one_iam_user_gets_no_response_of_another_person() {
     let api = api.when_requested(acting_for("ann")).then_returned(|again| assert_replay(again, &first));
     then_withheld(api.when_requested(acting_for("bob")));
 }
+
+#[test]
+fn an_authorizer_that_calls_everybody_user_gives_nobody_the_response_of_another_person() {
+    for (principal, status_of_other_token) in [("user", 409), ("ann", 202)] {
+        let request = |token| {
+            let mut event = json!(order("k").header("authorization", token));
+            event["requestContext"]["authorizer"] = json!({"lambda": {"principalId": principal}});
+            event
+        };
+        let mut api = with_routes(routes()).when_invoked(request("first"));
+        for (token, status) in [("first", 202), ("second", status_of_other_token)] {
+            api = api.when_invoked(request(token));
+            api = api.then_returned(|response| assert_eq!(response.as_ref().unwrap()["statusCode"], status));
+        }
+    }
+}

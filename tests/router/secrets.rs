@@ -26,10 +26,12 @@ fn answering(secret: Answer, is_inside: bool) -> Router<Table> {
     })
 }
 
-const SECRETS: [(&str, Answer); 6] = [
+const SECRETS: [(&str, Answer); 8] = [
     ("cookie-stored", || [("set-cookie", "id=S3CRET==; HttpOnly")].into_response()),
     ("token-stored", || [("x-auth-token", "S3CRET")].into_response()),
     ("token-stored", || [("authorization", "Bearer S3CRET")].into_response()),
+    ("token-stored", || [("location", "/home?from=login&token=S3CRET")].into_response()),
+    ("token-stored", || [("location", "https://app.test/#access_token=S3CRET")].into_response()),
     ("token-stored", || Json(json!({ "access_token": "S3CRET" })).into_response()),
     ("token-stored", || Json(json!([{ "apiKey": null }, { "keys": [{ "apiKey": "S3CRET" }] }])).into_response()),
     ("token-stored", || "{ \"pass\\u0077ord\" :\n \"S3CRET\" }".into_response()),
@@ -69,7 +71,11 @@ fn a_response_that_is_not_stored_or_only_resembles_a_secret_is_committed() {
             "password_changed_at": "today", "has_password": true, "access_token": "", "page_token": "p-2",
             "note": "\"password\": \"x\"", "fields": ["password", "token"],
         });
-        ([("set-cookie", "session=; Max-Age=0"), ("idempotency-key", "k")], Json(body)).into_response()
+        (
+            [("set-cookie", "session=; Max-Age=0"), ("idempotency-key", "k"), ("location", "/token=1?page_token=2")],
+            Json(body),
+        )
+            .into_response()
     };
     let api = with_routes(answering(harmless, true)).when_requested(order("k")).then_status(200);
     assert!(api.kit().mistakes().is_empty());

@@ -14,6 +14,9 @@ const ANONYMOUS: &str = "anonymous";
 /// What the ARN contains with which all users of CloudFront, or of a Cognito identity pool, reach a function URL.
 const SHARED_ROLES: [&str; 2] = [":assumed-role/OriginAccessControlRole/", "/CognitoIdentityCredentials"];
 
+/// The principals that AWS's samples of a Lambda authorizer return for every user.
+const SAMPLE_PRINCIPALS: [&str; 4] = ["lambda:user", "lambda:me", "lambda:abcdef", "lambda:user|a1b2c3d4"];
+
 /// What is known about the sender of a request.
 #[derive(Clone)]
 pub(super) struct Peer {
@@ -57,7 +60,9 @@ impl Peer {
     /// Returns whether different people can have this identity, so that only the application's own login tells them apart.
     pub(super) fn can_be_shared(&self) -> bool {
         // A proxy or a front end presents one key, certificate, role or IAM user for all of its users.
-        let is_shared = |scope: &str| ["key:", "mtls:", "iam:"].iter().any(|kind| scope.starts_with(kind));
+        let is_shared = |scope: &str| {
+            ["key:", "mtls:", "iam:"].iter().any(|kind| scope.starts_with(kind)) || SAMPLE_PRINCIPALS.contains(&scope)
+        };
         self.id.is_none() || self.scope.as_deref().is_some_and(is_shared)
     }
 

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use axum::body::to_bytes;
 use axum::extract::FromRequestParts;
-use axum::http::header::{ALLOW, AUTHORIZATION, RETRY_AFTER, SET_COOKIE};
+use axum::http::header::{ALLOW, AUTHORIZATION, LOCATION, RETRY_AFTER, SET_COOKIE};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -17,7 +17,7 @@ use super::stored;
 use crate::effect::Reads;
 use crate::inbox::{IdempotentRequest, MAX_ROUTER_RESPONSE, RepeatedRequest, StoredResponse};
 use crate::outbox::{CommitError, NotDecided, Transaction};
-use crate::secrets::is_secret;
+use crate::secrets::{is_secret, is_secret_parameter};
 use crate::sync::lock;
 use crate::telemetry::Mistake;
 
@@ -90,7 +90,8 @@ impl Commit {
     /// A request can commit once. Nothing is committed with a response of status 500, which is what axum makes
     /// of an invalid header or body. With an empty transaction, status 408, 425, 429 and 5xx are not stored either.
     ///
-    /// The response is stored in clear text. So a cookie, or a header or JSON field that is named like a secret, stops the commit.
+    /// The response is stored in clear text. So a cookie, or a header, JSON field or parameter of `Location` that is named
+    /// like a secret, stops the commit.
     ///
     /// The size of the response is checked before the commit. A layer that compresses the response runs later, so the
     /// uncompressed size counts.
@@ -317,6 +318,13 @@ fn report_secrets(headers: &HeaderMap) {
         headers.iter().filter(|(name, value)| !value.is_empty() && (is_secret(name.as_str()) || *name == AUTHORIZATION))
     {
         Mistake::TokenStored.report(format_args!("the inbox would store a response with the header {name}"));
+    }
+    // A redirect after a login can have its token in the query or the fragment.
+    let location = headers.get(LOCATION).and_then(|url| url.to_str().ok()).unwrap_or_default();
+    let mut parameters = location.split(['?', '&', '#']).skip(1).filter_map(|parameter| parameter.split_once('='));
+    if parameters.any(|(name, value)| is_secret_parameter(name, value)) {
+        Mistake::TokenStored
+            .report("the inbox would store a response whose Location has a parameter named like a secret");
     }
 }
 
