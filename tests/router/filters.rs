@@ -6,9 +6,9 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use axum::extract::Path;
 use axum::routing::get;
 use axum::{Json, Router};
-use oncebox::dynamodb::{List, Write};
+use oncebox::dynamodb::{Database, DynamoStore, List, Write};
 use oncebox::prelude::*;
-use oncebox_testing::{Given, HttpRequest, item, number, text};
+use oncebox_testing::{Given, HttpRequest, ScriptedTransport, aws_config, item, number, text};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -128,6 +128,29 @@ fn a_filter_on_a_field_that_its_index_lacks_fails_with_the_cause() {
             let given = given([line(1), second]).index_with("app", "narrow", ["shop"], &["deleted_at"]);
             let read = async |reads: &Reads| assert_eq!(reads.all::<Value>(list.clone()).await.unwrap().len(), listed);
             assert_eq!(reading(given, read), requests);
+        }
+    }
+}
+
+/// A local index fetches from its table what a request names, and leaves it out otherwise.
+#[tokio::test]
+async fn a_filter_on_a_field_that_a_local_index_lacks_fails_at_the_page_with_that_field() {
+    #[derive(Deserialize)]
+    struct Row {
+        deleted_at: Option<String>,
+    }
+    let key = json!({"shop": {"S": "s"}, "id": {"S": "1"}, "day": {"S": "1"}});
+    for (fetched, is_refused) in [(json!({"deleted_at": {"S": "today"}}), true), (json!({}), false)] {
+        let aws = ScriptedTransport::default();
+        let first = json!({"Items": [key], "LastEvaluatedKey": key});
+        for page in [first, json!({"Items": [{}]}), json!({"Items": [key]}), json!({"Items": [fetched]})] {
+            aws.on_send(oncebox::http::Response::new(200, page.to_string()));
+        }
+        let reads = Reads::new(Database::new(DynamoStore::new(aws_sdk_dynamodb::Client::new(&aws_config(aws)))));
+        let list = Table::new("rows", ["shop", "id"]).list("s").index("by_day", ["shop", "day"]);
+        match reads.all::<Value>(list.filter(|row: Row| row.deleted_at.is_none())).await {
+            Ok(rows) => assert!(!is_refused && rows.len() == 2),
+            Err(error) => assert!(is_refused && error.to_string().contains("does not project"), "{error}"),
         }
     }
 }

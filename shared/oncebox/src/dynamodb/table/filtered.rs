@@ -1,5 +1,7 @@
 //! Keeps the filter of a list from showing what it has skipped, and from testing what an index lacks.
 
+use aws_sdk_dynamodb::operation::query::QueryInput;
+
 use super::list::{List, ListPage};
 use crate::dynamodb::guard::View;
 use crate::dynamodb::{Database, Item, StoreError};
@@ -26,24 +28,30 @@ impl Database {
         Err(list.error("request", problem))
     }
 
-    /// Fails unless the index of a list projects these fields. Its rows cannot show that, but DynamoDB refuses to return others.
-    pub(super) async fn require_projection(&self, list: &List, fields: &[&str]) -> Result<(), StoreError> {
-        let Some(mut request) = list.request()? else { return Ok(()) };
+    /// Fails unless the index of a list projects these fields, which the rows of `request` lack. A global index refuses to return
+    /// other fields. A local one fetches them from the table, so the same rows then have them.
+    pub(super) async fn require_projection(
+        &self,
+        list: &List,
+        mut request: QueryInput,
+        fields: &[&str],
+    ) -> Result<(), StoreError> {
         let aliases = Vec::from_iter((0..fields.len()).map(|position| format!("#field{position}")));
-        (request.projection_expression, request.limit) = (Some(aliases.join(", ")), Some(1));
+        request.projection_expression = Some(aliases.join(", "));
+        request.limit = if list.may_be_local() { request.limit } else { Some(1) };
         let names = aliases.into_iter().zip(fields.iter().map(|field| (*field).to_owned()));
         request.expression_attribute_names.get_or_insert_default().extend(names);
 
         match self.read(|| self.store().list(request.clone())).await {
+            Ok(page) if !list.may_be_local() || page.items.iter().all(Item::is_empty) => return Ok(()),
             // The same request has succeeded without the fields.
-            Err(error) if error.code == "ValidationException" => {
-                let problem = format!(
-                    "the index does not project all of the fields {fields:?} that the filter tests; add them to its \
-                     projection, or read each row with get_item and test that"
-                );
-                Err(list.error("request", problem))
-            }
-            result => result.map(drop),
+            Err(error) if error.code != "ValidationException" => return Err(error),
+            Ok(_) | Err(_) => {}
         }
+        let problem = format!(
+            "the index does not project all of the fields {fields:?} that the filter tests; add them to its projection, or \
+             read each row with get_item and test that"
+        );
+        Err(list.error("request", problem))
     }
 }
