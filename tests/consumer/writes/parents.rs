@@ -73,6 +73,7 @@ async fn handle(how: Message<String>, reads: Reads, club: Club) -> Result<Effect
             if reads.all::<Member>(open).await?.is_empty() { row().apply(raise()) } else { Effects::new() }
         }
         "list everything" => Effects::new().apply(raise().set("n", reads.all::<Value>(members.list("t")).await?.len())),
+        "put the count" => Effects::new().apply(teams.put(json!({"pk": "t", "size": list().await?.len()}))),
 
         "forget" => row(),
         "forget unchecked" => Effects::new().apply(members.unchecked().item(("t", "MEMBER#1")).delete()),
@@ -185,6 +186,13 @@ fn a_row_is_written_only_with_a_change_of_its_parent() {
     for how in ["join", "put higher", "set higher", "delete parent", "create parent", "check row"] {
         consumer(given().strict(), two_tables()).when(step(how)).then_applied();
     }
+}
+
+#[test]
+fn a_put_of_the_parent_does_not_erase_the_number_of_its_list() {
+    let given = given(&two_tables()).put("teams", json!({"pk": "t", "changes": 3}));
+    let stopped = consumer(given, two_tables()).when(step("put the count")).then_nothing_written();
+    assert_eq!(stopped.then_transient(r#"erases "changes""#).kit().mistakes(), ["put-erases-attribute"]);
 }
 
 #[test]

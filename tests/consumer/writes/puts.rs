@@ -133,7 +133,32 @@ fn an_unchanged_field_keeps_its_stored_type() {
     stays::<BigDecimal>(number("9.5"));
     stays::<BigDecimal>(text("9.50"));
     stays::<f64>(number(long));
+    stays::<f32>(number("1234567.89"));
+    stays::<Vec<f32>>(L(vec![number("16777217"), number("0.5")]));
     stays::<Vec<BTreeMap<String, BTreeSet<String>>>>(L(vec![M(item([("tags", Ss(vec!["x".into()]))]))]));
+}
+
+#[test]
+fn a_variant_that_the_code_does_not_know_stays_until_the_code_changes_it() {
+    #[derive(Serialize, Deserialize)]
+    enum Status {
+        Open,
+        #[serde(other)]
+        Unknown,
+    }
+    let paused = with(text("Paused"));
+    assert_eq!(run(&paused, count_with::<Status>), counted(&paused));
+    let open = |row: With<Status>| items().put(With { field: Status::Open, ..row });
+    assert_eq!(run(&paused, open), Ok(with(text("Open"))));
+    let forget = |row: With<Status>| items().put(With { field: Status::Unknown, ..row });
+    assert_eq!(run(&with(text("Open")), forget), Ok(with(text("Unknown"))));
+
+    let append = |mut row: With<Vec<Status>>| {
+        row.field.push(Status::Open);
+        items().put(row)
+    };
+    assert_eq!(run(&nested(json!(["Paused"])), append), Err("put-changes-type"));
+    assert_eq!(run(&nested(json!(["Open"])), append), Ok(nested(json!(["Open", "Open"]))));
 }
 
 #[test]
@@ -162,6 +187,7 @@ fn a_changed_field_is_written_or_stopped_but_never_lost() {
     assert_eq!(run(&with(text("7")), pad), Ok(with(text("07"))));
     let lower = |row: With<u64>| items().put(With { field: row.field - 1, ..row });
     assert_eq!(run(&with(number("9007199254740993")), lower), Ok(with(number("9007199254740992"))));
+    assert_eq!(run(&with(number("16777217")), lower), Ok(with(number("16777216"))));
     let reverse = |row: With<[u8; 2]>| items().put(With { field: [row.field[1], row.field[0]], ..row });
     assert_eq!(run(&nested(json!([1, 2])), reverse), Ok(nested(json!([2, 1]))));
 }

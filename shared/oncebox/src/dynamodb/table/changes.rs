@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use aws_sdk_dynamodb::types::AttributeValue;
 use bigdecimal::BigDecimal;
 
-use super::exact::is_long;
+use super::exact::{Approximations, is_long};
 use super::value::numeric;
 use super::write::{Edit, Origin};
 use crate::dynamodb::Item;
@@ -29,11 +29,14 @@ pub(super) fn changes(address: Address<'_>, put: &Item, origin: Origin, seen: &S
     })?;
     let stored = read.item.as_deref().filter(|_| !Mistake::PutErasesAttribute.is_allowed())?;
 
+    let approximations = read.approximations();
     let (mut edits, mut unchanged) = (Vec::new(), Vec::new());
     for (name, new) in put.iter().filter(|(name, _)| !read.key.contains_key(*name)) {
         // An attribute that is no field, such as a tag, has no guard.
         match stored.get(name).filter(|_| read.view.has(name)) {
-            Some(old) if is_within(new, old) && read.skips_the_rest(name, new) => unchanged.push((name, old)),
+            Some(old) if is_within(new, old, &approximations) && read.skips_the_rest(name, new) => {
+                unchanged.push((name, old))
+            }
             _ => edits.push((name.clone(), Edit::Set(new.clone()))),
         }
     }
@@ -50,10 +53,12 @@ pub(super) fn changes(address: Address<'_>, put: &Item, origin: Origin, seen: &S
 }
 
 /// Returns whether a value is what Rust makes of the stored one, apart from nested fields that it lacks.
-fn is_within(new: &AttributeValue, old: &AttributeValue) -> bool {
+fn is_within(new: &AttributeValue, old: &AttributeValue, approximations: &Approximations) -> bool {
     use AttributeValue::{B, Bs, L, M, N, Ns, S, Ss};
+    let is_within = |new, old| is_within(new, old, approximations);
     match (old, new) {
         _ if old == new => true,
+        (N(old), N(new)) | (S(old), S(new)) if approximations.has(old, new) => true,
         // A decimal type is written as a string.
         (N(digits), N(_) | S(_)) => numeric(new).is_some_and(|number| {
             numeric(old).as_ref() == Some(&number) || new.is_n() && rounded(digits) == Some(number)

@@ -67,7 +67,7 @@ fn add_checks(
     let end = first + intents.len();
     let written = || actions.iter().take(end).skip(first).filter_map(Address::of);
     let mut known = HashSet::new();
-    // DynamoDB refuses a second action also if one names the table by its ARN. That write is reported as unguarded.
+    // DynamoDB refuses a second action also if one names the table by its ARN. That write is stopped as `guard-dropped`.
     let needs_check = |read: &&Sighting| {
         read.checked_table.is_some()
             && known.insert(read.id.clone())

@@ -4,8 +4,8 @@
 //! value need a number, so only the name of the type tells them apart.
 
 use std::any::type_name;
-use std::cell::Cell;
-use std::collections::{HashMap, hash_map};
+use std::cell::{Cell, RefCell};
+use std::collections::{HashMap, HashSet, hash_map};
 use std::fmt;
 
 use bigdecimal::BigDecimal;
@@ -26,6 +26,33 @@ pub(super) enum Long {
 
 thread_local! {
     static IGNORED_PROBES: Cell<usize> = const { Cell::new(0) };
+    static APPROXIMATIONS: RefCell<Option<Approximations>> = const { RefCell::new(None) };
+}
+
+/// The stored values that a type has no room for, each with what it writes instead: a number that an `f32` rounds, or an unknown
+/// variant that `#[serde(other)]` takes.
+#[derive(Default)]
+pub(super) struct Approximations(HashSet<(String, String)>);
+
+impl Approximations {
+    /// Collects those that `parse` meets.
+    pub(super) fn of(parse: impl FnOnce()) -> Self {
+        APPROXIMATIONS.set(Some(Self::default()));
+        parse();
+        APPROXIMATIONS.take().unwrap_or_default()
+    }
+
+    pub(super) fn has(&self, stored: &str, written: &str) -> bool {
+        !self.0.is_empty() && self.0.contains(&(stored.to_owned(), written.to_owned()))
+    }
+
+    fn note(stored: &str, written: impl FnOnce() -> Option<String>) {
+        APPROXIMATIONS.with_borrow_mut(|all| {
+            if let Some(Self(all)) = all {
+                all.extend(written().filter(|written| written != stored).map(|written| (stored.to_owned(), written)));
+            }
+        });
+    }
 }
 
 /// Returns how many of the probes of [`skipped`](super::skipped) the last parse on this thread has passed over without a look.
@@ -123,12 +150,19 @@ impl<'de> Deserializer<'de> for Exact {
     methods! {
         |_| Long::Number =>
         deserialize_bool() deserialize_char() deserialize_identifier()
-        deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_f32()
+        deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64()
         deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_f64()
         deserialize_unit()
         deserialize_seq() deserialize_map() deserialize_tuple(length: usize) deserialize_unit_struct(name: &'static str)
         deserialize_tuple_struct(name: &'static str, length: usize)
         deserialize_struct(name: &'static str, fields: &'static [&'static str])
+    }
+
+    fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if let AttributeValue::N(text) = &self.0 {
+            Approximations::note(text, || Some(text.parse::<f32>().ok()?.to_string()));
+        }
+        plain(self.0).deserialize_f32(visitor)
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -153,6 +187,12 @@ impl<'de> Deserializer<'de> for Exact {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
+        // Serde requires the variant with `other` to be the last one.
+        if let AttributeValue::S(name) = &self.0 {
+            Approximations::note(name, || {
+                variants.last().filter(|_| !variants.contains(&&**name)).map(ToString::to_string)
+            });
+        }
         match self.0 {
             AttributeValue::M(members) if members.len() == 1 => {
                 visitor.visit_enum(MapAccessDeserializer::new(MapMembers::new(members, self.1)))

@@ -1,7 +1,7 @@
 //! Reads and writes the user's tables with plain Rust values.
 //!
 //! A [`Table`] knows its keys and creates a [`Write`]. The write keeps its structure until the commit, where
-//! [`Actions`] turns it into the SDK's action. A mistake in a write is kept too, and fails that commit, so the methods
+//! [`Actions`] turns it into the SDK's action. An invalid write is kept too, and fails that commit, so the methods
 //! return no `Result`.
 
 mod actions;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aws_sdk_dynamodb::types::AttributeValue;
 
-use super::exact::ignored_probes;
+use super::exact::{Approximations, ignored_probes};
 use super::value::bytes_to_lists;
 use crate::dynamodb::Item;
 use crate::dynamodb::guard::Sighting;
@@ -35,6 +35,10 @@ struct Lacking<'a> {
 }
 
 impl Sighting {
+    pub(super) fn approximations(&self) -> Approximations {
+        Approximations::of(|| _ = self.skips_all(&[]))
+    }
+
     /// Returns whether the type skips an attribute.
     pub(super) fn skips(&self, name: &str) -> bool {
         self.skips_all(&[(&[], name)])

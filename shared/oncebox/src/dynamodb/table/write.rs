@@ -26,7 +26,7 @@ use crate::dynamodb::schema::Schema;
 ///
 /// DynamoDB's limits on an expression allow about 150 conditions on one write, or 20 that compare times.
 ///
-/// A mistake, such as a change of a key, fails the commit with its cause, and nothing is written.
+/// An invalid write, such as a change of a key, fails the commit with its cause, and nothing is written.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Write({:?})", table.name)]
 #[must_use = "a write does nothing until you pass it to apply"]
