@@ -77,10 +77,12 @@ impl Processor {
 
     /// Returns the verdict of a message that was applied or has begun a call, before a decoder claimed such messages.
     pub(super) async fn find_cloud_event(&self, delivery: &Delivery<'_>) -> Result<(), Verdict> {
+        let Some((source, id)) = delivery.event.origin.cloud_event.as_deref().cloned() else { return Ok(()) };
+        let former = Envelope { source, id, ..Envelope::clone(delivery.event) };
         // The call is looked for first, because its commit replaces it with the inbox row.
         #[cfg(feature = "http")]
-        let call = self.calls.check_none_of_cloud_event(&self.committer, delivery).await;
-        self.committer.find_cloud_event(delivery).await?;
+        let call = self.calls.check_none_of_cloud_event(&former, &self.committer).await;
+        self.committer.check_not_applied_as(former, delivery).await?;
         #[cfg(feature = "http")]
         call?;
         Ok(())

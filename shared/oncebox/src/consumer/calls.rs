@@ -185,13 +185,11 @@ impl Calls {
     /// Checks that no call was started for the message as a CloudEvent, before a decoder claimed such messages.
     pub(super) async fn check_none_of_cloud_event(
         &self,
+        former: &Envelope,
         committer: &Committer,
-        delivery: &Delivery<'_>,
     ) -> Result<(), Verdict> {
-        let former = delivery.event.origin.cloud_event.as_deref().cloned();
-        let (Some(table), Some((source, id))) = (&self.table, former) else { return Ok(()) };
-        let event = Envelope { source, id, ..Envelope::clone(delivery.event) };
-        let row = committer.database.get(table, PendingCall::key_of(&committer.consumer, &event)).await;
+        let Some(table) = &self.table else { return Ok(()) };
+        let row = committer.database.get(table, PendingCall::key_of(&committer.consumer, former)).await;
         let problem = "the message has a call under its CloudEvent id, which may have been carried out; redrive it to a \
                        deployment without the decoder's .when(…), which continues that call";
         row.map_err(|error| Verdict::failed(&error))?.map_or(Ok(()), |_| Err(Verdict::Permanent(problem.to_owned())))

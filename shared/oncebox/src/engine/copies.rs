@@ -64,11 +64,9 @@ impl Committer {
         }
     }
 
-    /// Returns the verdict of a message that was applied as a CloudEvent, before a decoder claimed such messages.
-    pub(crate) async fn find_cloud_event(&self, delivery: &Delivery<'_>) -> Result<(), Verdict> {
-        let Some((source, id)) = delivery.event.origin.cloud_event.as_deref().cloned() else { return Ok(()) };
-        let event = Envelope { source, id, ..Envelope::clone(delivery.event) };
-        let Some(key) = self.inbox_key(&event.into(), delivery.now) else { return Ok(()) };
+    /// Fails as a duplicate if a message was applied as the CloudEvent `former`, before a decoder claimed such messages.
+    pub(crate) async fn check_not_applied_as(&self, former: Envelope, delivery: &Delivery<'_>) -> Result<(), Verdict> {
+        let Some(key) = self.inbox_key(&former.into(), delivery.now) else { return Ok(()) };
         let row = self.database.get(key.table(), key.item_key()).await.map_err(|error| Verdict::failed(&error))?;
         row.filter(|row| !self.may_be_lost(row)).map_or(Ok(()), |_| Err(Verdict::Duplicate))
     }
