@@ -11,6 +11,7 @@ pub(crate) mod policy;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_config::SdkConfig;
 use aws_config::retry::RetryConfig;
 use aws_config::stalled_stream_protection::StalledStreamProtectionConfig;
 use aws_config::timeout::TimeoutConfig;
@@ -55,7 +56,10 @@ impl Aws {
         if std::env::var_os("AWS_ENDPOINT_URL").is_some_and(|address| address.is_empty()) {
             return Err(Failure::Usage("AWS_ENDPOINT_URL is empty; remove it, or set it to an address".into()));
         }
-        let config = oncebox::aws::config().await;
+        Self::with(oncebox::aws::config().await).await
+    }
+
+    async fn with(config: SdkConfig) -> Result<Self, Failure> {
         let Some(region) = config.region() else {
             return Err(Failure::Usage(
                 "there is no Region; set AWS_REGION, or AWS_PROFILE to a profile with one".into(),
@@ -103,5 +107,36 @@ impl Aws {
     pub(crate) async fn user(&self) -> Result<String, Failure> {
         let identity = self.sts.get_caller_identity().send().await.map_err(Failure::of("find out who you are"))?;
         identity.arn.ok_or_else(|| Failure::Failed("AWS did not say who you are".into()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aws_sdk_dynamodb::error::SdkError;
+    use oncebox_testing::{ScriptedTransport, aws_config};
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_clients_give_up_on_a_socket_that_hangs() {
+        // The system accepts connections to it, and nobody answers.
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let config = aws_config::defaults(aws_config::BehaviorVersion::latest())
+            .region("eu-central-1")
+            .credentials_provider(aws_config(ScriptedTransport::default()).credentials_provider().unwrap())
+            .endpoint_url(format!("http://{}", silent.local_addr().unwrap()))
+            // The paused clock would reach this timeout before a connection is open.
+            .timeout_config(TimeoutConfig::builder().disable_connect_timeout().build());
+        let aws = Aws::with(config.load().await).await.unwrap();
+
+        let start = Instant::now();
+        let requests = async {
+            assert!(matches!(aws.lambda.list_functions().send().await, Err(SdkError::TimeoutError(_))));
+            assert!(matches!(aws.logs.describe_log_groups().send().await, Err(SdkError::TimeoutError(_))));
+            aws.database.get("rows", oncebox_testing::item([("id", oncebox_testing::text("a"))])).await.unwrap_err();
+        };
+        tokio::time::timeout(20 * REQUEST_TIMEOUT, requests).await.unwrap();
+        assert!(start.elapsed() > 3 * REQUEST_TIMEOUT);
     }
 }
