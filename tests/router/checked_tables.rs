@@ -1,15 +1,18 @@
 //! Routes and producers that decide by one item, and write another.
 
+use std::time::Duration;
+
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use axum::routing::{MethodRouter, get, post};
+use futures::future::join_all;
 use oncebox::dynamodb::{CancelCode, CancelReason};
 use oncebox::inbox::IdempotentRequest;
 use oncebox::outbox::CommitError;
 use oncebox::prelude::*;
-use oncebox_testing::{Fault, Given, HttpRequest, MemoryStore, Operation};
+use oncebox_testing::{Fault, Given, HttpRequest, MemoryStore, Operation, Producer, Scenario};
 use oncebox_tests::Capture;
 use serde::Deserialize;
 use serde_json::json;
@@ -177,7 +180,7 @@ fn concurrent_flows_of_one_invocation_are_right_with_a_closure_each() {
     let count = async |outbox: &Outbox, millis: u64| {
         let decide = async move |reads: Reads| {
             let n = read(&reads, &sessions()).await?;
-            tokio::time::sleep(std::time::Duration::from_millis(millis)).await;
+            tokio::time::sleep(Duration::from_millis(millis)).await;
             Ok::<_, Error>((Transaction::new().apply(sessions().item("ann").set("n", n + 1)), ()))
         };
         outbox.run(decide).await.unwrap();
@@ -186,6 +189,71 @@ fn concurrent_flows_of_one_invocation_are_right_with_a_closure_each() {
         tokio::join!(count(outbox, 10), count(outbox, 500));
     });
     scenario.then_has("sessions", "ann", json!({"n": 3}));
+}
+
+/// Reads an item, waits, and adds 1 to what it has read.
+async fn count_late(outbox: &Outbox, id: &str, millis: u64) -> Result<(), CommitError> {
+    let old: Session = outbox.get_item(&sessions(), id).await.unwrap().unwrap();
+    tokio::time::sleep(Duration::from_millis(millis)).await;
+    outbox.commit(Transaction::new().apply(sessions().item(id).set("n", old.n + 1))).await.map(drop)
+}
+
+/// Returns a producer with two sessions, whose first three commits take 5 ms.
+fn with_slow_commits() -> Scenario<Producer<Outbox>> {
+    let scenario = given().put("sessions", json!({"id": "bob", "n": 1})).producer(|kit| kit.outbox());
+    for _ in 0..3 {
+        scenario.kit().store().before(Operation::Transact, || tokio::time::sleep(Duration::from_millis(5)));
+    }
+    scenario
+}
+
+#[test]
+fn concurrent_flows_that_read_one_item_outside_of_a_closure_lose_no_update() {
+    for later in [10, 12, 500] {
+        let scenario = with_slow_commits().when_called(async |outbox| {
+            let results = join_all([10, later, later].map(|millis| count_late(outbox, "ann", millis))).await;
+            assert!(matches!(
+                results[..],
+                [Ok(()), Err(CommitError::Unavailable(_)), Err(CommitError::Unavailable(_))]
+            ));
+            count_late(outbox, "ann", 0).await.unwrap();
+        });
+        scenario.then_has("sessions", "ann", json!({"n": 3}));
+    }
+}
+
+#[test]
+fn concurrent_flows_with_different_items_do_not_fail_each_other() {
+    let scenario = with_slow_commits().when_called(async |outbox| {
+        tokio::try_join!(count_late(outbox, "ann", 10), count_late(outbox, "bob", 10)).unwrap();
+    });
+    scenario.then_has("sessions", "ann", json!({"n": 2})).then_has("sessions", "bob", json!({"n": 2}));
+}
+
+#[test]
+fn a_commit_does_not_wait_for_ever_for_one_that_is_no_longer_polled() {
+    let scenario = with_slow_commits().when_called(async |outbox| {
+        let mut forgotten = Box::pin(count_late(outbox, "ann", 0));
+        tokio::time::timeout(Duration::from_millis(2), &mut forgotten).await.unwrap_err();
+        outbox.commit(copy(7)).await.unwrap();
+    });
+    scenario.then_has("orders", "o-1", json!({"n": 7}));
+}
+
+#[test]
+fn a_commit_in_a_spawned_task_checks_the_reads_of_its_invocation() {
+    async fn spawning(outbox: Outbox) -> Result<(), Error> {
+        let session: Session = outbox.get_item(&sessions(), "ann").await?.unwrap();
+        Ok(tokio::spawn(async move { outbox.commit(copy(session.n)).await.map(drop) }).await??)
+    }
+    let route = async |State(outbox): State<Outbox>| Ok::<_, ApiError>(spawning(outbox).await?);
+    let api = with_outbox(given(), post(route)).before_commit(renew).when_requested(order("k"));
+    let api = api.then_status(503).then_no_item("orders", ["o-1"]).when_requested(order("k"));
+    api.then_status(200).then_has("orders", "o-1", json!({"n": 5}));
+
+    let producer = given().producer_function(|env| env.producer((), |(), outbox, ()| spawning(outbox)));
+    let producer = producer.before_commit(renew).when_invoked(json!(null)).then_no_item("orders", ["o-1"]);
+    producer.when_invoked(json!(null)).then_has("orders", "o-1", json!({"n": 5}));
 }
 
 #[test]

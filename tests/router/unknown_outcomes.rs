@@ -89,9 +89,13 @@ fn an_error_after_a_commit_without_a_key_invites_no_repeat() {
         let failing = async |_| Err::<(Transaction, ()), _>("the price is unknown".into());
         Ok::<_, ApiError>(commit.key_optional().run(failing).await)
     };
-    let (lost, none) = (Fault::ResponseLost, Fault::Pass);
-    let cases = [(post(later), &none), (post(before_run), &none), (post(as_text), &lost), (post(cancelled), &lost)];
-    for (route, fault) in cases {
+    let spawned = async |State(outbox): State<Outbox>| {
+        tokio::spawn(async move { outbox.commit(add_one()).await }).await??;
+        Err::<(), ApiError>("the mail server is down".into())
+    };
+    let committed = [post(later), post(before_run), post(spawned)].map(|route| (route, Fault::Pass));
+    let unknown = [post(as_text), post(cancelled)].map(|route| (route, Fault::ResponseLost));
+    for (route, fault) in committed.into_iter().chain(unknown) {
         for request in [keyless(), keyless().key("k")] {
             let api = serving(route.clone()).with_constant_fault(fault.clone()).when_requested(request);
             let api = then_problem(api, 504, "outcome-unknown").then_has("orders", "o-1", json!({ "quantity": 1 }));

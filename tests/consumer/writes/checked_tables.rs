@@ -1,7 +1,10 @@
 //! A commit checks every read of its handler, unless that is unchecked. A read that it cannot check stops it.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use oncebox::call::ClientCall;
 use oncebox::consumer::Consumer;
 use oncebox::dynamodb::{CancelCode, CancelReason, Database, Store};
 use oncebox::effect::Upsert;
@@ -239,6 +242,54 @@ fn the_closure_of_a_call_is_checked_even_with_the_reads_of_its_handler() {
         checks.filter(|check| check.table_name == "items").map(|check| check.key["id"].clone()).collect();
     assert_eq!(keys, [text("gate"), text("gate")]);
     scenario.then_has("items", "copy", json!({"n": 5}));
+}
+
+#[test]
+fn the_closure_of_a_call_cannot_decide_by_a_checked_table_what_to_send() {
+    let run = |given: Given, how: &'static str, has_then: bool| {
+        let sent = Arc::new(AtomicUsize::new(0));
+        let call = move |_: Message<String>, reads: Reads, (database, sent): (Database, Arc<AtomicUsize>)| async move {
+            let call = ClientCall::not_idempotent("bank", OnUnknown::Quarantine, move || async move {
+                let amount = match how {
+                    "checked" => read(&reads, &checked(), "gate").await?,
+                    "other reads" => read(&Reads::new(database), &checked(), "gate").await?,
+                    "list" => reads.all::<Gate>(checked().list("gate")).await?[0].n,
+                    _ => read(&reads, &plain(), "gate").await?,
+                };
+                sent.fetch_add(1, Ordering::Relaxed);
+                Ok(amount)
+            });
+            Ok::<_, HandlerError>(if has_then {
+                call.then(|paid, _| async move { Ok(copy(paid.json()?)) })
+            } else {
+                call
+            })
+        };
+        let state = |env: &Env| (env.database(), Arc::clone(&sent));
+        let scenario = given.function(|env| env.consumer("bank", state(env)).on_type("Step", call)).when(does("pay"));
+        (scenario.kit().mistakes(), sent.load(Ordering::Relaxed))
+    };
+    for how in ["checked", "other reads", "list"] {
+        assert_eq!(run(given(), how, true), (vec!["read-before-call"], 0), "{how}");
+    }
+    assert_eq!(run(given(), "plain", true), (vec![], 1));
+    assert_eq!(run(given(), "checked", false), (vec![], 1));
+    assert_eq!(run(given().setting("ALLOW_MISTAKES", "read-before-call"), "checked", true), (vec![], 1));
+}
+
+#[test]
+fn a_put_after_too_many_reads_with_another_reads_keeps_its_guard() {
+    let handle = async |_: Message<String>, database: Database| {
+        let reads = Reads::new(database);
+        for id in 0..150 {
+            read(&reads, &checked(), &id.to_string()).await?;
+        }
+        let n = read(&reads, &checked(), "gate").await?;
+        Ok::<_, HandlerError>(Effects::new().apply(checked().put(json!({"id": "gate", "n": n + 1}))))
+    };
+    let given = given().setting("ALLOW_MISTAKES", "too-many-checks");
+    let scenario = given.function(|env| env.consumer("gates", env.database()).on_type("Step", handle));
+    scenario.before_commit(raise).when(does("count")).then_applied().then_has("items", "gate", json!({"n": 6}));
 }
 
 #[test]

@@ -13,6 +13,7 @@ use super::plan::{CallResult, CallSender, Idempotency, MAX_RESPONSE, OnUnknown, 
 use super::request::Request;
 use super::response::Response;
 use super::sdk_requests::SentRequests;
+use crate::dynamodb::guard::Run;
 use crate::effect::error::HandlerError;
 use crate::effect::{Effects, Reads};
 use crate::engine::Verdict;
@@ -159,6 +160,7 @@ fn response(output: impl Serialize) -> Response {
 impl CallSender for ClientFunction {
     async fn send(self, plan: &Plan, pending: &PendingCall, timeout: Duration) -> CallResult {
         let call = self(pending.request.body.clone(), pending.idempotency_key.clone());
+        let call = if plan.has_then() { Box::pin(Run::of_call().enter(call)) } else { call };
         match tokio::time::timeout(timeout, call).await {
             Ok(Ok(response)) => CallResult::Accepted(response),
             Ok(Err(error)) => plan.failed(error),

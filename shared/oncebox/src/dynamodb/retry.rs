@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::attempts::{Attempts, Backoff, FailedWrite, Limit, SentWrite};
-use super::guard::{Run, note_request, read_log};
+use super::guard::{Invocations, Run, note_request, read_log};
 use super::item_id::table_of;
 use super::layer::{Layer, Layered};
 use super::{Item, Store, StoreError, WriteError};
@@ -39,6 +39,7 @@ pub struct Database {
     #[cfg(feature = "consumer")]
     pub(super) pace: Arc<Mutex<super::pace::Pace>>,
     pub(crate) reporter: Arc<Reporter>,
+    pub(crate) invocations: Invocations,
     failed_reads: Arc<AtomicU64>,
 }
 
@@ -54,6 +55,7 @@ impl Database {
             #[cfg(feature = "consumer")]
             pace: Arc::default(),
             reporter: Arc::default(),
+            invocations: Invocations::default(),
             failed_reads: Arc::default(),
         }
     }
@@ -78,7 +80,7 @@ impl Database {
     #[must_use]
     #[doc(hidden)]
     pub fn with_mistake_log(self, log: &MistakeLog) -> Self {
-        Self { reporter: Arc::new(Reporter::with_log(log)), ..self }
+        Self { reporter: Arc::new(Reporter::with_log(log)), invocations: Invocations::default(), ..self }
     }
 
     /// Runs `work` as a request or as a part of one, and reports its mistakes as those of this database's function.

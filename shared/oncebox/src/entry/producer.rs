@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use super::function::{Invoke, function};
 use super::{Env, Function};
 use crate::dynamodb::Database;
+use crate::dynamodb::guard::Run;
 use crate::event::shape::{self, Mismatch};
 use crate::outbox::Outbox;
 use crate::telemetry::redacted_message;
@@ -30,7 +31,11 @@ impl Producer {
         let function = database.clone();
         let invoke: Invoke = Arc::new(move |event| {
             let (database, response) = (function.clone(), invoke(event));
-            Box::pin(async move { database.reporting(response).await })
+            Box::pin(async move {
+                let request = Run::of_request();
+                let _invocation = database.invocations.begin(&request);
+                database.reporting(request.enter(response)).await
+            })
         });
         Self { database, invoke }
     }

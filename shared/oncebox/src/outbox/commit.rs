@@ -283,8 +283,7 @@ impl Outbox {
         key: impl serde::Serialize,
     ) -> Result<Option<T>, StoreError> {
         let read = table.sighting_as::<T>(key)?;
-        if read.is_checked && Run::current().is_none() && !Mistake::UncheckedRead.is_allowed_by(&self.database.reporter)
-        {
+        if read.is_checked && Run::current().is_none() && !self.database.reporter.allows(Mistake::UncheckedRead) {
             let problem = "no commit can check a read outside of an event or a request; read the item in the closure of \
                            outbox.run, or, if it may be out of date, through table.unchecked()";
             return Err(StoreError::new("GetItem", table.name(), "request", problem));
@@ -303,7 +302,9 @@ impl Outbox {
         if transaction.is_empty() {
             return Ok(Committed { event_ids: Vec::new() });
         }
-        let request = Run::before_commit();
+        let request = self.database.invocations.before_commit();
+        // The caller may have stopped polling the commit that has the turn.
+        let _turn = tokio::time::timeout(self.commit_timeout, request.take_turn()).await;
         let seen = request.seen_before(&Seen::default());
         match self.database.reporting(self.commit_seen(transaction, seen, &request)).await? {
             CommitOutcome::Committed(committed) => Ok(committed),
@@ -335,12 +336,12 @@ impl Outbox {
 
         let is_unkeyed = commit.request.is_none();
         if is_unkeyed {
-            unkeyed::sending();
+            unkeyed::sending(request);
         }
         if let Err(unconfirmed) = self.send(&mut commit, deadline).await {
             if is_unkeyed && !unconfirmed.is_in_doubt && !matches!(unconfirmed.error, WriteError::OutcomeUnknown { .. })
             {
-                unkeyed::refused();
+                unkeyed::refused(request);
             }
             // The item that DynamoDB has returned can show that a condition was false by mistake.
             if let Some(stop) = Stop::take().filter(|_| !unconfirmed.is_in_doubt && !unconfirmed.has_false_guard) {
@@ -404,7 +405,7 @@ impl Outbox {
         // Checks and guards come last, because they get only the space that is left. A client can choose how many items its request
         // reads, so too many checks are no stop, which would raise the alarm.
         if let Err(too_many) = Intent::protect(&mut intents, &mut actions, 0, seen)
-            && !Mistake::TooManyChecks.is_allowed_by(&self.database.reporter)
+            && !self.database.reporter.allows(Mistake::TooManyChecks)
         {
             return Err(format!("{too_many}. {}", Mistake::TooManyChecks.remedy()));
         }

@@ -73,7 +73,7 @@ impl Outbox {
         decide: impl AsyncFnOnce(Reads) -> Result<(Transaction, T), E> + Clone,
     ) -> Result<T, E> {
         let decide = async move |reads| decide(reads).await.inspect(|(transaction, _)| transaction.report_own_key());
-        self.decide_and_commit(&Run::before_commit(), decide).await.map_err(NotDecided::into_error)
+        self.decide_and_commit(&self.database.invocations.before_commit(), decide).await.map_err(NotDecided::into_error)
     }
 
     /// Does what [`run`](Self::run) does, but only once for the key of `request`. The outbox needs an [inbox table](Self::inbox).
@@ -118,7 +118,7 @@ impl Outbox {
             let response: String = response.into();
             Ok((transaction.with_key(request.clone().response(&response)), response))
         };
-        let failure = match self.decide_and_commit(&Run::before_commit(), decide).await {
+        let failure = match self.decide_and_commit(&self.database.invocations.before_commit(), decide).await {
             Ok(response) => return Ok(response),
             Err(failure) => failure,
         };

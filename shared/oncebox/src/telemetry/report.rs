@@ -37,10 +37,6 @@ impl Mistake {
         Reporter::current().allows(self)
     }
 
-    pub(crate) fn is_allowed_by(self, reporter: &Reporter) -> bool {
-        reporter.allows(self)
-    }
-
     /// Returns why a list of names cannot be allowed, if it has an unknown one.
     pub(crate) fn problem_of(list: &str) -> Option<String> {
         let unknown = names(list).find(|name| Self::named(name).is_none())?;
@@ -127,7 +123,7 @@ impl Reporter {
         CURRENT.try_with(Arc::clone).unwrap_or_else(|_| Arc::clone(OF_PROCESS.get_or_init(Arc::default)))
     }
 
-    fn allows(&self, mistake: Mistake) -> bool {
+    pub(crate) fn allows(&self, mistake: Mistake) -> bool {
         let allowed_by_log = self.log.as_ref().map_or(0, |log| lock(&log.0).allowed);
         (self.allowed.load(Ordering::Relaxed) | allowed_by_log) & mistake.bit() != 0
     }

@@ -55,7 +55,7 @@ impl Mistake {
     }
 
     fn unless_allowed(self, what: &dyn Display) -> Option<Report> {
-        let reporter = Some(Reporter::current()).filter(|reporter| !self.is_allowed_by(reporter))?;
+        let reporter = Some(Reporter::current()).filter(|reporter| !reporter.allows(self))?;
         Some(Report { reporter, mistake: self, message: format!("{what}. {}", self.remedy()) })
     }
 }

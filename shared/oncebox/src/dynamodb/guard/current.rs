@@ -4,12 +4,17 @@
 //! collects the reads for its next commit. That commit cannot repeat them, so it fails if one is outdated.
 
 use std::collections::HashSet;
+use std::sync::Arc;
+
+use tokio::sync::OwnedMutexGuard;
 
 use super::run::{OpenRun, RunState};
 use super::{Run, Seen, Sighting};
+use crate::dynamodb::StoreError;
 use crate::dynamodb::item_id::ItemId;
 use crate::dynamodb::limits::MAX_ACTIONS;
 use crate::sync::lock;
+use crate::telemetry::Mistake;
 
 /// How many finished reads of a request keep their guards.
 const MAX_FINISHED: usize = 1000;
@@ -28,9 +33,20 @@ impl Run {
         CURRENT.try_with(Self::clone).ok()
     }
 
-    /// Returns the run with the reads before a producer's commit. Those of a handler or closure belong to its own commit.
-    pub(crate) fn before_commit() -> Self {
-        Self::current().filter(Self::is_of_request).unwrap_or_default()
+    /// Creates the run for the closure of a call that has a `.then`.
+    #[cfg(feature = "http")]
+    pub(crate) fn of_call() -> Self {
+        Self::with(RunState { is_of_call: true, ..RunState::default() })
+    }
+
+    /// Fails a read of a checked table if the closure of such a call makes it.
+    pub(crate) fn refuse_in_call(table: &str) -> Result<(), StoreError> {
+        if CURRENT.try_with(|run| lock(&run.0).is_of_call) != Ok(true) || Mistake::ReadBeforeCall.is_allowed() {
+            return Ok(());
+        }
+        let problem = "the closure of a call with .then(…) reads a checked table, so two events can both call for what they have read";
+        Mistake::ReadBeforeCall.report(format_args!("{problem} from {table:?}"));
+        Err(StoreError::new("GetItem", table, "request", problem))
     }
 
     /// Makes this the current run while `work` is polled.
@@ -57,17 +73,30 @@ impl Run {
 
     /// Remembers an item that was read from a checked table without a `Reads` of this run.
     pub(crate) fn foreign(&self, sighting: Sighting) {
-        let Some(open) = &mut lock(&self.0).open else { return };
+        let RunState { open: Some(open), is_waiting, .. } = &mut *lock(&self.0) else { return };
         open.forget_replaced(&sighting.id);
-
-        // Code that commits nothing can read any number of items, any number of times. One item more than fits into a transaction
-        // refuses a commit, and so do two different versions of one.
-        let waiting = || open.seen.sightings.iter().filter(|other| other.checked_table.is_some());
-        let same = Vec::from_iter(waiting().filter(|other| (&other.id, other.view) == (&sighting.id, sighting.view)));
-        let is_news = same.len() < 2 && same.iter().all(|other| other.item != sighting.item);
-        if is_news && HashSet::<_>::from_iter(waiting().map(|other| &other.id)).len() <= MAX_ACTIONS {
+        if !*is_waiting || open.can_matter(&sighting) {
             open.seen.sightings.push(Sighting { is_in_receipt: false, ..sighting });
         }
+    }
+
+    /// Waits for the other commits of a request, if it has reads to check. Each commit checks them all, so two at a time would
+    /// fail each other.
+    pub(crate) async fn take_turn(&self) -> Option<OwnedMutexGuard<()>> {
+        let needed = || {
+            let state = &mut *lock(&self.0);
+            state.open.as_ref()?.seen.sightings.iter().find(|sighting| sighting.checked_table.is_some())?;
+            Some(Arc::clone(state.turn.get_or_insert_default()))
+        };
+        // The commit before it has usually finished them all.
+        Some(needed()?.lock_owned().await).filter(|_| needed().is_some())
+    }
+
+    /// Changes the number of a request's commits without a key, and returns it.
+    pub(crate) fn count_unkeyed(&self, change: isize) -> isize {
+        let mut state = lock(&self.0);
+        state.unkeyed += change;
+        state.unkeyed
     }
 
     /// Returns the reads of a request that count for a commit, beside those that its closure has made itself.
@@ -96,13 +125,19 @@ impl Run {
     }
 
     /// Finishes the reads that a commit has `covered`, so that later commits do not check them. An item that it has not `written`
-    /// keeps its guard, because a later commit can still write what was computed from it.
+    /// keeps its guard, because a later commit can still write what was computed from it. So does an item that was read twice in the
+    /// same way, because the second read can be that of another flow, as with `join_all`.
     pub(crate) fn finish(&self, covered: &Seen, written: &[ItemId]) {
         let Some(OpenRun { seen, replaceable, .. }) = &mut lock(&self.0).open else { return };
         let is_covered = |sighting: &Sighting| covered.sightings.iter().any(|other| other.id == sighting.id);
+        let is_read_twice = |item: &ItemId| {
+            let views = Vec::from_iter(seen.sightings.iter().filter(|read| read.id == *item).map(|read| read.view));
+            views.iter().any(|view| views.iter().filter(|other| *other == view).count() > 1)
+        };
+        let spent = Vec::from_iter(written.iter().filter(|item| !is_read_twice(item)));
         let (waiting, mut finished): (Vec<_>, Vec<_>) = std::mem::take(&mut seen.sightings)
             .into_iter()
-            .filter(|sighting| !written.contains(&sighting.id))
+            .filter(|sighting| !spent.contains(&&sighting.id))
             .partition(|sighting| sighting.checked_table.is_some() && !is_covered(sighting));
 
         // A job can commit any number of times.
@@ -115,6 +150,16 @@ impl Run {
 }
 
 impl OpenRun {
+    /// Returns whether a read can change what a commit does. Code that commits nothing can read any number of items, any number of
+    /// times. But one item more than fits into a transaction refuses a commit, and so do two different versions of one. A third
+    /// read of the same version adds nothing.
+    fn can_matter(&self, read: &Sighting) -> bool {
+        let waiting = || self.seen.sightings.iter().filter(|other| other.checked_table.is_some());
+        let same = Vec::from_iter(waiting().filter(|other| (&other.id, other.view) == (&read.id, read.view)));
+        let is_news = same.len() < 2 || same.iter().all(|other| other.item != read.item) && same.len() < 3;
+        is_news && HashSet::<_>::from_iter(waiting().map(|other| &other.id)).len() <= MAX_ACTIONS
+    }
+
     /// Forgets the reads of an item that a new one replaces.
     pub(super) fn forget_replaced(&mut self, item: &ItemId) {
         let (sightings, replaceable) = (&mut self.seen.sightings, self.replaceable);

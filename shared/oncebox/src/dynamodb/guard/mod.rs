@@ -11,6 +11,7 @@
 
 mod condition;
 mod current;
+mod invocations;
 pub(crate) mod read_log;
 mod run;
 mod seen;
@@ -19,6 +20,7 @@ mod view;
 mod watch;
 
 pub(crate) use condition::{Guard, updated_names};
+pub(crate) use invocations::Invocations;
 pub(crate) use run::{Copies, ItemCopy, Run, SameItemReads, Sources};
 pub(crate) use seen::{Seen, Sighting};
 pub(crate) use view::View;

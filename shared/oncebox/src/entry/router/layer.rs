@@ -200,18 +200,19 @@ impl Exchange {
 
 async fn handle(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let uses_key = api.can_commit() && !request.method().is_safe() && request.headers().contains_key(KEY_HEADER);
-    let response = USES_KEY.scope(uses_key, unkeyed::watch(respond(Arc::clone(&api), request, next)));
+    let reads = Run::of_request();
+    let response = unkeyed::watch(reads.clone(), respond(Arc::clone(&api), reads, request, next));
+    let response = USES_KEY.scope(uses_key, response);
     api.database.reporting(read_log::begin(in_route(response))).await
 }
 
-async fn respond(api: Arc<Api>, request: Request, next: Next) -> Response {
+async fn respond(api: Arc<Api>, reads: Run, request: Request, next: Next) -> Response {
     let (mut parts, body) = request.into_parts();
     let keys = parts.headers.get_all(KEY_HEADER).iter();
     let key = keys.map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned()).reduce(|all, key| all + "," + &key);
     let key = key.filter(|_| api.can_commit());
     let (whole, body) = if key.is_some() { buffer(body).await } else { (None, body) };
     // A route that only reads can read a whole table, which is too much to remember. With GET, only `Commit` shows that it writes.
-    let reads = Run::of_request();
     if api.can_commit() && !parts.method.is_safe() {
         reads.begin();
     }
@@ -230,6 +231,8 @@ async fn respond(api: Arc<Api>, request: Request, next: Next) -> Response {
         reads,
         first: Mutex::default(),
     });
+    // In another server, a task can belong to any request, or to none.
+    let _invocation = exchange.is_for_lambda.then(|| exchange.api.database.invocations.begin(&exchange.reads));
     parts.extensions.insert(Arc::clone(&exchange));
     let copy = whole.map(|body| (next.clone(), Request::from_parts(parts.clone(), Body::from(body))));
 
