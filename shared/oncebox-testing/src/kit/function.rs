@@ -84,7 +84,7 @@ impl Kit {
         &self,
         wire: impl FnOnce(&'static Env) -> F,
     ) -> Result<Consumer, Error> {
-        match self.runtime.block_on(self.env().wire(wire))? {
+        match self.runtime.block_on(self.wire(wire))? {
             Wired::Consumer(consumer) => Ok(consumer),
             _ => Err("the function does not return env.consumer(…); test a producer with Given::producer_function, \
                       Run::request or Run::invoke"
@@ -96,13 +96,18 @@ impl Kit {
         &self,
         wire: impl FnOnce(&'static Env) -> F,
     ) -> Result<Invoke, Error> {
-        match self.env().wire(wire).await? {
+        match self.wire(wire).await? {
             Wired::Producer(invoke) => Ok(invoke),
             Wired::Service(_) => {
                 Err("the kit cannot invoke the loop of env.serve(…); return env.router(…) or env.producer(…)".into())
             }
             _ => Err("the function returns neither env.producer(…) nor env.router(…)".into()),
         }
+    }
+
+    async fn wire<F: Function<M>, M>(&self, wire: impl FnOnce(&'static Env) -> F) -> Result<Wired, String> {
+        let remedy = "In a test, Given::setting(name, value) sets a variable, and Given::table adds a table";
+        self.env().wire(wire).await.map_err(|error| format!("{error}\n{remedy}"))
     }
 
     fn env(&self) -> EnvParts {

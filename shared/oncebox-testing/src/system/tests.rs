@@ -333,7 +333,7 @@ fn mistakes_in_the_description_of_a_system_are_named() {
     let twice = given().system().function(counter, ["Placed"]).function(counter, ["Step"]);
     assert_has(&failure(&twice, |_| ()), &[r#"two consumers are called "counter""#]);
     let no_table = Given::new().system().function(counter, ["Placed"]);
-    assert_has(&failure(&no_table, |_| ()), &["consumer 1", "ORDERS_TABLE is not set"]);
+    assert_has(&failure(&no_table, |_| ()), &["consumer 1", "ORDERS_TABLE is not set", "Given::setting"]);
     assert_has(&failure(&given().system().function(api, ["Placed"]), |_| ()), &["Run::request"]);
     let invoke = |run: &mut Run| drop(run.invoke(counter, ()));
     assert_has(&failure(&given().system(), invoke), &["neither env.producer(…) nor env.router(…)"]);

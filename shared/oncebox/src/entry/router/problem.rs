@@ -165,8 +165,8 @@ impl ApiError {
         let detail = "a request with this Idempotency-Key was accepted, but its credentials differ or cannot be compared; \
                       your request may have been carried out, so check that before you use a new key";
         let cause = "a repeated request has a password, or other tokens or cookies than the first one, so it does not get the \
-                     stored response. If your own code authenticates users, name them with Caller::set, as \
-                     docs/how-to/producer-details.md#your-own-login shows";
+                     stored response. If your own code authenticates users, name each with commit.caller(id).run(…), or with \
+                     Caller::set in a layer, as docs/how-to/producer-details.md#your-own-login shows";
         Self { cause: Some(cause.to_owned()), ..Self::of(409, Kind::OtherCredentials, detail) }
     }
 
