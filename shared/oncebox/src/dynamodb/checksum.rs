@@ -29,6 +29,11 @@ impl Checksum {
         Self(self.0.wrapping_add(other.mixed()))
     }
 
+    /// Replaces 0, which stands for "no writes" in the receipts of versions up to 0.1.15.
+    pub(crate) fn nonzero(self) -> Self {
+        Self(self.0.max(1))
+    }
+
     /// Spreads each bit, so that the differences of two parts do not cancel each other.
     fn mixed(self) -> u32 {
         const ODD: u32 = 0x9E37_79B1;

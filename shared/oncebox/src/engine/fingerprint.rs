@@ -25,7 +25,7 @@ impl Fingerprint {
     /// A handler that returns such an effect has no `Reads`.
     pub(super) fn of_item(effect: &dyn ConditionalEffect) -> Self {
         let wrote = effect.checksum();
-        Self { wrote, changed: wrote, saw: None }
+        Self::new(wrote, wrote, None)
     }
 
     /// Returns `None` if no action writes. Conditions do not count. Only the redo of a handler that emits needs `changed`.
@@ -38,7 +38,12 @@ impl Fingerprint {
         let changes = actions.iter().copied().filter_map(|action| of_action(action, before(action)));
         let changed = if emits && !seen.sightings.is_empty() { changes.sum() } else { wrote };
         let has_write = actions.iter().any(|action| action.condition_check.is_none());
-        has_write.then(|| Self { wrote, changed, saw: of_reads(seen, is_written) })
+        has_write.then(|| Self::new(wrote, changed, of_reads(seen, is_written)))
+    }
+
+    /// A restore would take a write whose checksum is 0 for a check, and neither redo nor list it.
+    fn new(wrote: Checksum, changed: Checksum, saw: Option<Checksum>) -> Self {
+        Self { wrote: wrote.nonzero(), changed: changed.nonzero(), saw }
     }
 }
 
@@ -112,6 +117,8 @@ fn of_change(name: &str, value: &AttributeValue, before: Option<&Item>) -> Check
 mod tests {
     use std::collections::HashSet;
 
+    use aws_sdk_dynamodb::types::Put;
+
     use super::*;
     use crate::dynamodb::attributes::{number, strings};
 
@@ -134,6 +141,15 @@ mod tests {
             "REMOVE a",
         ];
         assert_eq!(HashSet::from(others.map(checksum)).len(), others.len());
+    }
+
+    #[test]
+    fn a_write_whose_parts_add_up_to_zero_does_not_get_the_checksum_of_no_writes() {
+        let put = Put::builder().table_name("t").set_item(Some(Item::new())).build().unwrap();
+        let action = TransactWriteItem::builder().put(put).build();
+        assert_eq!(of_action(&action, None), Some(Checksum::default()));
+        let fingerprint = Fingerprint::of_actions(&[&action], &Seen::default(), false).unwrap();
+        assert_ne!(fingerprint.wrote, Checksum::default());
     }
 
     #[test]
