@@ -12,6 +12,7 @@
 //!
 //! The span is a setting, so that it changes together with the tables' names.
 
+use std::fmt::{self, Display};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -100,6 +101,11 @@ impl Spans {
         self.0.last().map(|span| (span.from, span.until))
     }
 
+    /// Returns each span alone, the earliest first.
+    pub fn each(&self) -> impl Iterator<Item = Self> {
+        self.0.iter().map(|span| Self(vec![*span]))
+    }
+
     /// Returns the earliest time that each backup can have, and the end of its span.
     pub fn bounds(&self) -> impl Iterator<Item = (Timestamp, Timestamp)> {
         self.0.iter().map(|span| (span.from.checked_sub(span.uncertainty).unwrap_or(Timestamp::MIN), span.until))
@@ -167,7 +173,7 @@ impl Spans {
             // The backup can be that of tables which an earlier restore has replaced, and have an earlier commit.
             let earlier = receipt.iter().flat_map(|receipt| &receipt.earlier);
             let earlier = earlier.filter(|commit| span.from.as_millisecond() < commit.until);
-            let side = earlier.map(|one| Side::of(one.at, one.within, span)).fold(Side::of(at, within, span), Ord::min);
+            let side = earlier.map(|one| self.side_of_lost(one, span)).fold(Side::of(at, within, span), Ord::min);
             (side != Side::Before).then(|| Loss {
                 commit: LostCommit { at, within, until },
                 receipt: receipt.clone(),
@@ -175,6 +181,19 @@ impl Spans {
                 first_now: first_now(&row, receipt.as_ref()),
             })
         })
+    }
+
+    /// Returns whether the backup of `span` has a commit that was redone in other tables.
+    ///
+    /// The backup's own tables can lack it too, if an earlier span has lost it and that redo was not finished.
+    fn side_of_lost(&self, commit: &LostCommit, span: &Span) -> Side {
+        let LostCommit { at, within, .. } = *commit;
+        let earlier = self.0.iter().filter(|earlier| earlier.until <= span.from && at < earlier.until.as_microsecond());
+        let side_in = |earlier: &Span| {
+            let can_be_later = at.saturating_add(i64::from(within) * SECOND) > earlier.until.as_microsecond();
+            Side::of(at, within, earlier).min(if can_be_later { Side::Near } else { Side::After })
+        };
+        earlier.map(side_in).fold(Side::of(at, within, span), Ord::max)
     }
 }
 
@@ -189,6 +208,17 @@ fn first_now(row: &Item, receipt: Option<&Receipt>) -> Timestamp {
 /// Rounds up.
 pub(crate) fn whole_seconds(time: Duration) -> u32 {
     u32::try_from(time.as_millis().div_ceil(1000)).unwrap_or(u32::MAX)
+}
+
+/// Writes the value of `RESTORE_SPAN`.
+impl Display for Spans {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = |Span { from, until, uncertainty }: &Span| match whole_seconds(*uncertainty) {
+            0 => format!("{from}/{until}"),
+            seconds => format!("{from}+-{seconds}s/{until}"),
+        };
+        out.write_str(&Vec::from_iter(self.0.iter().map(text)).join(","))
+    }
 }
 
 impl FromStr for Spans {

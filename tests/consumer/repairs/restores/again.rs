@@ -25,6 +25,27 @@ async fn a_backup_with_a_replaced_commit_does_not_get_the_event_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_third_restore_to_the_tables_of_an_unfinished_first_one_redoes_what_they_lack() {
+    for second in 0..4 {
+        let (mut shop, mut backups) = (Shop::new(), Vec::new());
+        for id in ["1", "2", "3"] {
+            backups.push(shop.backup().await);
+            shop.send("Book", id).await;
+        }
+        backups.push(shop.backup().await);
+        shop.restore(&backups[1]).await;
+        assert_eq!(shop.deliver(&shop.kept[1], 1).await, "applied");
+        let (first_span, unfinished) = (shop.spans[0], shop.backup().await);
+        shop.restore(&backups[second]).await;
+        assert_eq!((shop.redo().await, shop.n("booked")), (vec![], 3), "backup {second}");
+
+        shop.restore(&unfinished).await;
+        shop.spans.insert(0, first_span);
+        assert_eq!((shop.redo().await, shop.n("booked")), (vec![], 3), "backup {second}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_accepted_result_is_the_one_that_the_next_restore_expects() {
     let (mut shop, backup) = shop().await;
     shop.set("stock", 70);
