@@ -131,17 +131,24 @@ pub(crate) async fn last_failures(
     (last.collect(), result)
 }
 
-/// Returns the first [`MAX_FOUND`] lines that contain `text`, from a minute before `since` in epoch milliseconds.
+/// Returns the first [`MAX_FOUND`] lines that contain `text`, from a minute before `since` in epoch milliseconds. A search
+/// that ends early is a gap.
 pub(crate) async fn lines_with(aws: &Aws, group: &str, text: &str, since: i64) -> Result<Vec<String>, Failure> {
     let request = aws.logs.filter_log_events().log_group_name(group).filter_pattern(pattern(text));
     let (mut pages, mut lines) = (request.start_time(since - 60_000).into_paginator().send(), Vec::new());
     for _ in 0..MAX_PAGES {
-        let Some(page) = next_page(pages.next(), group).await? else { break };
+        let Some(page) = next_page(pages.next(), group).await? else { return Ok(lines) };
         lines.extend(page.events.into_iter().flatten().filter_map(|event| event.message));
-        if lines.len() >= MAX_FOUND {
-            break;
+        if page.next_token.is_none() {
+            return Ok(lines);
+        } else if lines.len() >= MAX_FOUND {
+            aws.gaps
+                .add_expected(format!("only the first {MAX_FOUND} lines with \"{text}\" in the log {group} were read"));
+            return Ok(lines);
         }
     }
+    aws.gaps
+        .add(format!("the log {group} is too large, so only its first {MAX_PAGES} pages were searched for \"{text}\""));
     Ok(lines)
 }
 

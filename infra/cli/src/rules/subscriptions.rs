@@ -6,7 +6,7 @@ use oncebox::outbox::{Destination, Routes};
 
 use super::doctor::Doctor;
 use crate::aws::address::Address;
-use crate::aws::policy::{allows, has_other_sender, sending_services};
+use crate::aws::policy::{Request, has_other_sender, sending_services};
 use crate::deployment::connections::IN_TEMPLATE;
 use crate::deployment::queue::{self, Queue};
 use crate::deployment::subscriptions::Subscription;
@@ -71,17 +71,14 @@ impl Doctor<'_> {
                 "add a RedrivePolicy to the subscription, or a DeadLetterConfig to the target of the rule",
             );
         }
-        // A rule with a role sends as that role.
-        if !subscription.has_role
-            && !allows(&queue.policy, "sqs:SendMessage", subscription.service(), Some(&subscription.sender))
-        {
+        if subscription.is_admitted_by(queue) == Some(false) {
             self.report(
                 "queue-policy",
                 queue.name(),
                 format!("its policy does not allow {} to send messages", queue::name(&subscription.sender)),
                 "its consumer never gets an event",
                 format!(
-                    "allow sqs:SendMessage to {}, with {} as aws:SourceArn",
+                    "allow sqs:SendMessage to {}, with {} as aws:SourceArn, and exempt it from every Deny",
                     subscription.service(),
                     subscription.sender
                 ),
@@ -129,7 +126,11 @@ impl Doctor<'_> {
         let Some(key) = queue.kms_key.as_ref().filter(|key| !self.facts.system.is_remote(key)) else { return };
         for service in services {
             let policy = self.facts.keys.get(key);
-            let is_allowed = |action: &str| policy.is_some_and(|policy| allows(policy, action, service, None));
+            let is_allowed = |action: &str| {
+                policy.is_some_and(|policy| {
+                    !Request { service, action, resource: None, source: None }.is_denied_by(policy)
+                })
+            };
             if is_allowed("kms:GenerateDataKey") && is_allowed("kms:Decrypt") {
                 continue;
             }

@@ -11,7 +11,7 @@ use oncebox_tests::Stack;
 use serde_json::{Value, json};
 
 use crate::support::account::{Account, topic};
-use crate::support::aws::{aws_config, set_variable, unsubscribe};
+use crate::support::aws::{aws_config, serve, set_variable, unsubscribe};
 use crate::support::tool::{Run, Tool};
 
 const ALARMS: &str = "arn:aws:sns:us-east-1:000000000000:alarms";
@@ -29,6 +29,8 @@ async fn the_doctor_finds_only_planted_mistakes() {
 
     let config = aws_config(&stack).await;
     on_an_emulator_alarms_are_a_warning_until_they_reach_somebody(&tool, &config).await;
+    a_queue_policy_is_evaluated_or_named(&tool, &config).await;
+    an_alarm_topic_with_a_key_of_aws_is_found_by_the_id_of_that_key(&tool, &aws_sdk_sns::Client::new(&config)).await;
     a_filter_with_a_wrong_key_is_a_mistake(&tool, &aws_sdk_sns::Client::new(&config)).await;
     a_typo_in_a_filter_is_a_warning(&tool, &aws_sdk_sns::Client::new(&config)).await;
     for (kind, queue, attribute, value) in [
@@ -128,6 +130,40 @@ async fn a_subscribers_keys_are_checked_if_another_services_outbox_feeds_the_top
         let all = ["findings", "warnings"].into_iter().flat_map(|list| report[list].as_array().unwrap());
         assert_eq!(all.filter(|one| one["check"] == "filter-key").count(), count, "{report}");
     }
+}
+
+async fn a_queue_policy_is_evaluated_or_named(tool: &Tool<'_>, config: &aws_config::SdkConfig) {
+    use QueueAttributeName::Policy;
+
+    let (sqs, queue) = (aws_sdk_sqs::Client::new(config), tool.stack.name(["queues", "billing"]));
+    let read = sqs.get_queue_attributes().queue_url(queue).attribute_names(Policy).send().await.unwrap();
+    let deployed: Value = read.attributes.unwrap()[&Policy].parse().unwrap();
+    for (condition, expected, named) in [
+        (json!({"ArnNotEquals": {"aws:SourceArn": "arn:aws:sns:us-east-1:000000000000:other"}}), 1, "queue-policy"),
+        (json!({"StringNotEquals": {"aws:SourceVpce": "vpce-1"}}), 3, "could not be evaluated"),
+        (json!({"Bool": {"aws:SecureTransport": "false"}}), 0, ""),
+    ] {
+        let mut policy = deployed.clone();
+        let deny = json!({"Effect": "Deny", "Principal": "*", "Action": "sqs:SendMessage", "Resource": "*", "Condition": condition});
+        policy["Statement"].as_array_mut().unwrap().push(deny);
+        sqs.set_queue_attributes().queue_url(queue).attributes(Policy, policy.to_string()).send().await.unwrap();
+        let (status, report) = tool.json(&["doctor"]);
+        assert!(status == expected && report.to_string().contains(named), "{condition}: {status} {report}");
+    }
+}
+
+async fn an_alarm_topic_with_a_key_of_aws_is_found_by_the_id_of_that_key(tool: &Tool<'_>, sns: &aws_sdk_sns::Client) {
+    let set_key =
+        |id| sns.set_topic_attributes().topic_arn(ALARMS).attribute_name("KmsMasterKeyId").attribute_value(id).send();
+    set_key("1234abcd").await.unwrap();
+    for manager in ["AWS", "CUSTOMER"] {
+        let key = json!({"KeyMetadata": {"KeyId": "1234abcd", "KeyManager": manager}}).to_string();
+        let kms = serve(axum::Router::new().fallback(async move || key)).await;
+        let (_, report) =
+            Tool { endpoint: Some(("AWS_ENDPOINT_URL_KMS", kms)), ..Tool::new(tool.stack, "doctor") }.json(&["doctor"]);
+        assert_eq!(report["warnings"].to_string().contains("alias/aws/sns"), manager == "AWS", "{report}");
+    }
+    set_key("").await.unwrap();
 }
 
 /// Leaves the topic of the alarms with a subscriber.

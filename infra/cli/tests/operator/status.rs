@@ -155,3 +155,17 @@ async fn a_warning_of_a_function_keeps_the_exit_status_and_hides_no_mistake() {
         assert_eq!((status, &found["mistakes"][0]["mistake"]), (expected, &json!("guard-keeps-failing")), "{found}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_is_too_large_to_name_a_mistake_gives_no_answer() {
+    let aws = FakeAws::start(1, |call, answer| {
+        answer.cbor = call.metric("Mistakes", 3.0);
+        if call.input["filterPattern"] == r#""mistake""# {
+            let page: u32 = call.input["nextToken"].as_str().map_or(0, |token| token.parse().unwrap());
+            answer.output = json!({"events": [], "nextToken": (page + 1).to_string()});
+        }
+    })
+    .await;
+    let (status, found) = aws.json(&["status"]);
+    assert!(status == 3 && found["unread"].to_string().contains("only its first 500 pages"), "{found}");
+}

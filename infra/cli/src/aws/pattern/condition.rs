@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use serde_json::{Number, Value};
 
 use super::{Dialect, all, any};
-use crate::aws::policy::list;
+use crate::aws::policy::{has_parts, list};
 
 /// One element of the list that a pattern has for a field.
 pub(super) enum Condition<'a> {
@@ -97,14 +97,7 @@ impl<'a> Text<'a> {
             Self::EqualsIgnoringCase(other) => ignoring_case(text, other, str::eq)?,
             Self::PrefixIgnoringCase(start) => ignoring_case(text, start, |text, start| text.starts_with(start))?,
             Self::SuffixIgnoringCase(end) => ignoring_case(text, end, |text, end| text.ends_with(end))?,
-            Self::Wildcard(parts) => match parts.as_slice() {
-                [first, inner @ .., last] => {
-                    let middle = text.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
-                    let rest = inner.iter().fold(middle, |rest, part| Some(rest?.split_once(part)?.1));
-                    rest.is_some()
-                }
-                whole => whole == [text],
-            },
+            Self::Wildcard(parts) => has_parts(parts, text),
             Self::Cidr(network) => text.parse().is_ok_and(|address: IpAddr| network.contains(&address)),
         })
     }

@@ -15,6 +15,7 @@
 //! | *remote* | In another account or Region, where the tool cannot read it. |
 
 mod broken;
+mod forwarding;
 mod left_out;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -264,8 +265,9 @@ impl Connections {
     pub(crate) fn feeds(&self, outbox: &Outbox, consumer: &Function) -> bool {
         let admitted = self.admitted(consumer);
         let may_admit = |topic| {
-            let admits =
-                |queue: &Queue| policy::allows(&queue.policy, "sqs:SendMessage", "sns.amazonaws.com", Some(topic));
+            let admits = |queue: &Queue| {
+                !policy::Request::to_send("sns.amazonaws.com", topic, &queue.arn).is_denied_by(&queue.policy)
+            };
             consumer.queues().any(|mapping| self.queue(&mapping.source).is_none_or(admits))
         };
         outbox.addresses().any(|address| {

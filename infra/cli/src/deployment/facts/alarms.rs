@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aws_sdk_cloudwatch::types::Dimension;
 use aws_sdk_sns::operation::get_topic_attributes::GetTopicAttributesError;
 
+use super::keys;
 use super::topics::subscription_arns;
 use crate::aws::Aws;
 use crate::aws::address::Address;
@@ -71,14 +72,14 @@ pub(super) async fn read(aws: &Aws) -> Result<BTreeSet<Alarm>, Failure> {
 pub(super) async fn topics(aws: &Aws, system: &System, actions: BTreeSet<String>) -> BTreeMap<String, AlarmTopic> {
     let mut topics = BTreeMap::new();
     for arn in actions.into_iter().filter(|arn| arn.is_topic() && !system.is_remote(arn)) {
-        if let Some(topic) = aws.gaps.note_detail(topic(aws, &arn).await) {
+        if let Some(topic) = aws.gaps.note_detail(topic(aws, system, &arn).await) {
             topics.insert(arn, topic);
         }
     }
     topics
 }
 
-async fn topic(aws: &Aws, arn: &str) -> Result<AlarmTopic, Failure> {
+async fn topic(aws: &Aws, system: &System, arn: &str) -> Result<AlarmTopic, Failure> {
     let attributes = match aws.sns.get_topic_attributes().topic_arn(arn).send().await {
         Ok(topic) => topic.attributes.unwrap_or_default(),
         Err(error) if error.as_service_error().is_some_and(GetTopicAttributesError::is_not_found_exception) => {
@@ -86,7 +87,9 @@ async fn topic(aws: &Aws, arn: &str) -> Result<AlarmTopic, Failure> {
         }
         Err(error) => return Err(Failure::of(format!("read the topic {arn}"))(error)),
     };
-    if attributes.get("KmsMasterKeyId").is_some_and(|key| key.ends_with("alias/aws/sns")) {
+    if let Some(key) = attributes.get("KmsMasterKeyId").filter(|key| !key.is_empty() && !system.is_remote(key))
+        && aws.gaps.note_detail(keys::own_id(aws, key).await) == Some(None)
+    {
         return Ok(AlarmTopic::HasKeyOfAws);
     }
     Ok(by_subscriptions(&subscription_arns(aws, arn).await?, attributes.get("DisplayName").map(String::as_str)))

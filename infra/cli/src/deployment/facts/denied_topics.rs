@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::aws::Aws;
-use crate::aws::policy::allows;
+use crate::aws::policy::Request;
 use crate::deployment::queue::Queue;
 use crate::deployment::subscriptions::subscribed_topics;
 use crate::deployment::system::System;
@@ -25,7 +25,7 @@ async fn find(
 ) -> Result<BTreeSet<(String, String)>, Failure> {
     let mut denied = BTreeSet::new();
     for (topic, arn) in subscribed_topics(aws, system).await? {
-        let is_denied = |queue: &Queue| !allows(&queue.policy, "sqs:SendMessage", "sns.amazonaws.com", Some(&topic));
+        let is_denied = |queue: &Queue| Request::to_send("sns.amazonaws.com", &topic, &arn).is_denied_by(&queue.policy);
         if !system.is_remote(&topic) && queues.get(&arn).is_some_and(is_denied) && exists(aws, &topic).await? {
             denied.insert((arn, topic));
         }

@@ -5,6 +5,7 @@
 pub(crate) mod alarms;
 mod denied_topics;
 mod empty_logs;
+mod keys;
 mod schedules;
 pub(crate) mod topics;
 
@@ -102,6 +103,17 @@ impl Facts {
         connections.try_other_accounts(aws, &system).await.into_iter().for_each(|gap| aws.gaps.add_expected(gap));
         let broken = system.consumers().flat_map(|consumer| connections.broken(consumer)).collect();
 
+        for subscription in subscriptions.all.iter().chain(&senders.subscriptions) {
+            if let Some(queue) =
+                queues.get(&subscription.queue).filter(|queue| subscription.is_admitted_by(queue).is_none())
+            {
+                let (queue, sender) = (queue.name(), &subscription.sender);
+                aws.gaps.add(format!(
+                    "the policy of the queue {queue} could not be evaluated; check that it lets {sender} send"
+                ));
+            }
+        }
+
         let names: BTreeSet<&String> = queues.values().filter_map(|queue| queue.kms_key.as_ref()).collect();
         let sources = system.consumers().flat_map(Function::queues).map(|mapping| &mapping.source);
         let unread =
@@ -110,8 +122,8 @@ impl Facts {
             aws.gaps.add_expected(format!("{arn} was not checked, because it is in another account or Region"));
         }
         let mut keys = BTreeMap::new();
-        for name in names.into_iter().filter(|name| !name.ends_with("alias/aws/sqs") && !system.is_remote(name)) {
-            keys.insert(name.clone(), key_policy(aws, name).await?);
+        for name in names.into_iter().filter(|name| !system.is_remote(name)) {
+            keys.insert(name.clone(), keys::policy(aws, name).await?);
         }
         let topics = topics::read(aws, &system, &subscriptions).await;
         let denied_topics = denied_topics::read(aws, &system, &queues).await;
@@ -197,13 +209,4 @@ async fn tables(aws: &Aws, system: &System) -> Result<BTreeMap<String, Table>, F
     });
     let tables: Vec<Option<(String, Table)>> = tables.buffered(CONCURRENT_REQUESTS).try_collect().await?;
     Ok(tables.into_iter().flatten().collect())
-}
-
-async fn key_policy(aws: &Aws, name: &str) -> Result<Value, Failure> {
-    let key = aws.kms.describe_key().key_id(name).send().await;
-    let key = key.map_err(Failure::of(format!("read the key {name}")))?.key_metadata;
-    let id = key.map(|key| key.key_id).unwrap_or_default();
-    let policy = aws.kms.get_key_policy().key_id(id).policy_name("default").send().await;
-    let policy = policy.map_err(Failure::of(format!("read the policy of the key {name}")))?.policy;
-    Ok(policy.and_then(|policy| serde_json::from_str(&policy).ok()).unwrap_or_default())
 }

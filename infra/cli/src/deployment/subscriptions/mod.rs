@@ -8,11 +8,12 @@ use oncebox::operations::StoredEvent;
 use oncebox::outbox::{Destination, Routes};
 use serde_json::Value;
 
-pub(super) use self::read::{other_rules, subscribed_topics};
-use super::queue;
+pub(super) use self::read::{other_rules, rules_to, subscribed_topics};
+use super::queue::{self, Queue};
 use super::system::Function;
 use crate::aws::address::Address;
 use crate::aws::pattern::{Message, Tested};
+use crate::aws::policy::Request;
 use crate::failure::Failure;
 
 /// The subscriptions of the system's topics and the rules of its event buses, which say who receives which event.
@@ -171,6 +172,15 @@ impl Subscription {
     /// Returns the AWS service that sends to the queue.
     pub(crate) fn service(&self) -> &'static str {
         if self.sender.is_of_event_bridge() { "events.amazonaws.com" } else { "sns.amazonaws.com" }
+    }
+
+    /// Returns whether the policy of its queue lets it send, or `None` if that policy cannot be evaluated.
+    pub(crate) fn is_admitted_by(&self, queue: &Queue) -> Option<bool> {
+        // A rule with a role sends as that role, which needs no statement.
+        if self.has_role {
+            return Some(true);
+        }
+        Request::to_send(self.service(), &self.sender, &queue.arn).is_allowed_by(&queue.policy)
     }
 
     /// Returns the event types that its filter names in full.

@@ -99,14 +99,7 @@ impl Subscriptions {
 
     /// Adds the enabled rules of an event bus that send events to a queue, and returns whether the bus exists.
     async fn add_rules(&mut self, aws: &Aws, bus: &str, queue: &str, queues: &BTreeSet<&str>) -> Result<bool, Failure> {
-        let request = aws.events.list_rule_names_by_target().event_bus_name(name_of(bus)).target_arn(queue);
-        let names = match request.send().await {
-            Ok(response) => response.rule_names.unwrap_or_default(),
-            Err(error) if error.as_service_error().is_some_and(|error| error.is_resource_not_found_exception()) => {
-                return Ok(false);
-            }
-            Err(error) => return Err(Failure::of(format!("read the rules of {bus}"))(error)),
-        };
+        let Some(names) = rules_to(aws, bus, queue).await? else { return Ok(false) };
         for name in names {
             let rule = aws.events.describe_rule().event_bus_name(name_of(bus)).name(&name).send().await;
             let rule = rule.map_err(Failure::of(format!("read the rules of {bus}")))?;
@@ -139,6 +132,19 @@ impl Subscriptions {
             queue: queue.map(str::to_owned),
             problem: failure.to_string(),
         });
+    }
+}
+
+/// Returns the names of the rules of an event bus that have this target, or `None` if the bus does not exist.
+pub(in crate::deployment) async fn rules_to(
+    aws: &Aws,
+    bus: &str,
+    target: &str,
+) -> Result<Option<Vec<String>>, Failure> {
+    match aws.events.list_rule_names_by_target().event_bus_name(name_of(bus)).target_arn(target).send().await {
+        Ok(response) => Ok(Some(response.rule_names.unwrap_or_default())),
+        Err(error) if error.as_service_error().is_some_and(|error| error.is_resource_not_found_exception()) => Ok(None),
+        Err(error) => Err(Failure::of(format!("read the rules of {bus}"))(error)),
     }
 }
 

@@ -1,32 +1,19 @@
 //! Reads the policies of queues and keys.
 
+mod evaluation;
+
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+pub(crate) use self::evaluation::Request;
 use super::address::Address;
-
-/// Returns whether a resource policy allows a service an action. Conditions other than the source's ARN are not evaluated.
-pub(crate) fn allows(policy: &Value, action: &str, service: &str, source: Option<&str>) -> bool {
-    list(&policy["Statement"]).iter().any(|statement| {
-        let principal = &statement["Principal"];
-        let is_service = principal == "*"
-            || texts(&principal["AWS"]).any(|one| one == "*")
-            || texts(&principal["Service"]).any(|one| one == service);
-        let allowed = sources(statement);
-        statement["Effect"] == "Allow"
-            && is_service
-            && texts(&statement["Action"]).any(|pattern| matches(pattern, action))
-            && source.is_none_or(|source| allowed.is_empty() || allowed.iter().any(|pattern| matches(pattern, source)))
-    })
-}
 
 /// Returns whether a queue's policy allows an account, a role, or a resource that is not in `own` to send messages.
 pub(crate) fn has_other_sender(policy: &Value, own: &BTreeSet<&str>) -> bool {
     allowing(policy).any(|statement| {
-        let sends = texts(&statement["Action"]).any(|pattern| matches(pattern, "sqs:SendMessage"));
         let principal = &statement["Principal"];
-        let has_principal = sends && texts(&principal["AWS"]).any(|one| one != "*");
+        let has_principal = names_sending(statement) && texts(&principal["AWS"]).any(|one| one != "*");
         has_principal || sources(statement).iter().any(|arn| !own.contains(arn))
     })
 }
@@ -37,7 +24,7 @@ pub(crate) fn sending_services(policy: &Value) -> BTreeSet<&str> {
         [("sns", "sns.amazonaws.com"), ("events", "events.amazonaws.com"), ("s3", "s3.amazonaws.com")];
     let mut services = BTreeSet::new();
     for statement in allowing(policy) {
-        if !texts(&statement["Action"]).any(|pattern| matches(pattern, "sqs:SendMessage")) {
+        if !names_sending(statement) {
             continue;
         }
         let principal = &statement["Principal"];
@@ -53,8 +40,9 @@ pub(crate) fn sending_services(policy: &Value) -> BTreeSet<&str> {
 
 /// Returns the ARNs from which a statement of a policy accepts requests, or nothing if it does not restrict them.
 pub(crate) fn sources(statement: &Value) -> Vec<&str> {
-    let conditions = statement["Condition"].as_object().into_iter().flat_map(|conditions| conditions.values());
-    let keys = conditions.filter_map(Value::as_object).flatten();
+    let conditions = statement["Condition"].as_object().into_iter().flatten();
+    let keys =
+        conditions.filter(|(operator, _)| !operator.contains("Not")).filter_map(|(_, keys)| keys.as_object()).flatten();
     keys.filter(|(key, _)| key.eq_ignore_ascii_case("aws:SourceArn")).flat_map(|(_, arns)| texts(arns)).collect()
 }
 
@@ -103,11 +91,18 @@ fn texts(value: &Value) -> impl Iterator<Item = &str> {
     list(value).iter().filter_map(Value::as_str)
 }
 
-/// Compares without regard to case, where the pattern can have `*` at its end.
-fn matches(pattern: &str, text: &str) -> bool {
-    let (pattern, text) = (pattern.to_ascii_lowercase(), text.to_ascii_lowercase());
-    match pattern.split_once('*') {
-        Some((start, _)) => text.starts_with(start),
-        None => pattern == text,
+fn names_sending(statement: &Value) -> bool {
+    let names = |action: &str| has_parts(&Vec::from_iter(action.to_ascii_lowercase().split('*')), "sqs:sendmessage");
+    texts(&statement["Action"]).any(names)
+}
+
+/// Returns whether a text matches a wildcard that was split at its stars.
+pub(super) fn has_parts(parts: &[impl AsRef<str>], text: &str) -> bool {
+    match parts {
+        [first, inner @ .., last] => {
+            let middle = text.strip_prefix(first.as_ref()).and_then(|rest| rest.strip_suffix(last.as_ref()));
+            inner.iter().fold(middle, |rest, part| Some(rest?.split_once(part.as_ref())?.1)).is_some()
+        }
+        whole => whole.first().is_some_and(|whole| whole.as_ref() == text),
     }
 }
