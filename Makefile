@@ -305,7 +305,7 @@ check-repairs: $(if $(NO_BUILD),,$(BUILT)) ## run every replay that the CLI prin
 	$(VENV) emulator
 	$(if $(NO_BUILD),,cargo test $(TESTS) --test consumer -- --ignored restores::runbook::)
 	$(SYSTEM_TESTS) -m unittest system.repairs.saved_body_test
-	export NO_BUILD=1 && $(SYSTEM_TESTS) -m unittest system.repairs.dropped_events_test system.repairs.read_policy_test
+	export NO_BUILD=1 && $(SYSTEM_TESTS) -m unittest system.repairs.dropped_events_test system.repairs.read_policy_test system.repairs.refusals_test
 	export NO_BUILD=1 && $(SYSTEM_TESTS) -m system.repairs.repairs_test
 
 check-services: $(if $(NO_BUILD),,build) ## lose events between two services, and let each repair its own: ONCEBOX_CLI=/OTHER/BUILD, NO_BUILD=1

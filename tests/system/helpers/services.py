@@ -238,6 +238,11 @@ def printed_replays(text):
     return [tuple(shlex.split(each)) for each in re.findall(rf"oncebox (replay(?:{option})+)", text)]
 
 
+def first_losses(answer):
+    """Returns the arguments of the replays that `reconcile` prints for a consumer that should have had a type's earliest events."""
+    return printed_replays("\n".join(each["command"] for each in answer["conditional"] if "should have had" in each["condition"]))
+
+
 def count(wanted, before, after):
     """Compares the effects after a repair with the wanted ones, and with those before it."""
     applied = Counter(after)

@@ -13,7 +13,7 @@ from oncebox_dev.emulator import Emulator
 from account_check.probes import event_row
 
 from system.helpers import manual
-from system.helpers.services import build, denials, wait_until
+from system.helpers.services import build, denials, first_losses, wait_until
 from system.repairs.helpers.shop import USUAL, Shop
 
 sys.path.append(str(ROOT / "tests" / "compat"))
@@ -94,8 +94,11 @@ class DroppedEvents(unittest.TestCase):
     def follow_the_upgrade(self, shop):
         def replay():
             shop.wait_for_usual_delay()
-            self.assertEqual(shop.oncebox("reconcile").returncode, 1)
-            self.assertEqual(+shop.repair(["reconcile"]), {"replays": 3})
+            # The consumer has missed every event, so only its operator knows that it should have had them.
+            status, answer = shop.ask("reconcile")
+            self.assertEqual((status, +shop.repair(["reconcile"])), (1, {}))
+            self.assertEqual(+shop.run_replays(first_losses(answer)), {"replays": 1})
+            shop.settle()
 
         def redrive():
             listed = shop.quarantine("list", "--error", "InvalidParameter")

@@ -62,6 +62,7 @@ class ShopWithLosses(Shop):
 
         old = self.applied_before_a_new_inbox()
         self.since_new_inbox = now()
+        self.order("before-the-losses")
         few = traces(
             old,
             self.lost("few", 2),

@@ -1,8 +1,11 @@
 //! The kept events that a replay or a comparison is about.
 
+use std::fmt::{self, Display};
+use std::str::FromStr;
+
 use clap::Args;
 use jiff::Timestamp;
-use oncebox::operations::Selection;
+use oncebox::operations::{Selection, StoredEvent};
 
 use crate::aws::Aws;
 use crate::deployment::system::{DAY_MILLIS, KEEP_EVENTS};
@@ -54,6 +57,34 @@ impl Events {
             wording::time(kept_from)
         );
         Some((kept_from, gap))
+    }
+}
+
+/// The events of one type that were written before a time.
+#[derive(Debug, Clone)]
+pub(crate) struct Skip {
+    pub(crate) event_type: String,
+    pub(crate) until: Timestamp,
+}
+
+impl Skip {
+    pub(crate) fn covers(&self, event: &StoredEvent) -> bool {
+        event.event_type == self.event_type && event.created_at < self.until.as_millisecond()
+    }
+}
+
+impl FromStr for Skip {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (event_type, until) = text.rsplit_once('@').ok_or("write it as TYPE@TIME, such as OrderPaid@2026-12-17")?;
+        Ok(Self { event_type: event_type.to_owned(), until: time(until)? })
+    }
+}
+
+impl Display for Skip {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}@{}", self.event_type, self.until)
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::events::Events;
+use super::events::{Events, Skip};
 use crate::aws::Aws;
 use crate::deployment::connections::{Broken, Connections, Outbox};
 use crate::deployment::queue::{self, Queue};
@@ -135,6 +135,19 @@ impl<'a> MissingEvents<'a> {
         Suggest::ReplayMissing.within(&self.system.scope).options(self.options)
     }
 
+    pub(crate) fn skipping(self, skipped: &[Skip]) -> Self {
+        Self { options: self.options.with_each("skip", skipped), ..self }
+    }
+
+    /// Returns the replay of events before which the consumer is not known to have applied any of their type.
+    pub(crate) fn without_earlier_event(self, who: &str, unproven: &[Skip]) -> Conditional {
+        let types = Vec::from_iter(unproven.iter().map(|skip| skip.event_type.as_str())).join(" and ");
+        Conditional::new(
+            format!("{who} should have had its earliest missing {types} events, and was not renamed"),
+            self.replay(),
+        )
+    }
+
     /// Extends the replay to the events whose only doubt is that they are older than the queue.
     pub(crate) fn after_recreated_queue(self, who: &str) -> Conditional {
         Conditional::new(
@@ -146,14 +159,13 @@ impl<'a> MissingEvents<'a> {
 
 /// Returns the commands that start a paused consumer again.
 pub(crate) fn resume(consumer: &str, is_restored: bool, scope: &Options) -> Vec<Text> {
-    let resume = Suggest::Resume.of(consumer, scope);
     if !is_restored {
-        return vec![Text::caption(&format!("resume {consumer}")) + resume];
+        return vec![Text::caption(&format!("resume {consumer}")) + Suggest::Resume.of(consumer, scope)];
     }
-    let check = Suggest::RestoreDryRun.within(scope);
     vec![
-        Text::step(1, "check that no event is left to redo") + check,
-        Text::step(2, &format!("resume {consumer}")) + resume,
+        Text::step(1, "see what is left to redo") + Suggest::RestoreDryRun.within(scope),
+        Text::step(2, &format!("finish the redo, which prints how to resume {consumer}"))
+            + Suggest::Restore.within(scope),
     ]
 }
 
@@ -201,10 +213,12 @@ pub(crate) async fn cautions<'a>(
     for &consumer in consumers.values() {
         let who = system.label(consumer);
         if consumer.has_paused_queue() {
-            let resume = Suggest::Resume.of(system.unique_name(consumer), scope);
-            let first =
-                if consumer.is_restored() { "First finish its restore, and resume it" } else { "Resume it first" };
-            cautions.push(text!("{who} is paused, so these events can still be in its queue. {first}: ") + resume);
+            let (first, command) = if consumer.is_restored() {
+                ("First finish its redo, which prints how to resume it", Suggest::Restore.within(scope))
+            } else {
+                ("Resume it first", Suggest::Resume.of(system.unique_name(consumer), scope))
+            };
+            cautions.push(text!("{who} is paused, so these events can still be in its queue. {first}: ") + command);
         }
         let letters = dead_letters(aws, connections, consumer).await;
         if letters > 0 {

@@ -104,7 +104,8 @@ async fn an_entity_with_more_events_than_are_shown_is_not_called_healthy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn more_losses_than_are_listed_get_one_replay_of_their_period() {
-    let (shop, aws) = busy_shop(3).await;
+    // Applied orders are then older than the lost ones.
+    let (shop, aws) = busy_shop(11).await;
     shop.plant(Loss::OfOne);
     shop.plant(Loss::OfAll);
     let (_, found) = aws.json(&["reconcile", "--limit", "1"]);

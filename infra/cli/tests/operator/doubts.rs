@@ -83,7 +83,10 @@ async fn a_plain_replay_sends_moved_events_only_on_request_and_to_one_consumer()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_consumers_row_is_no_doubt_while_it_has_the_handler() {
-    let aws = ledger().serve().await;
+    let mut account = ledger();
+    account.apply_earlier("shop", BOOK);
+    account.apply(REFUND, "earlier", now());
+    let aws = account.serve().await;
     assert_eq!(aws.repair(&aws.ask("reconcile").1), [(BOOK.to_owned(), "e-1".to_owned())]);
     assert!(!aws.account().requests.iter().any(|request| request.contains("refund#api#e-1")));
 }

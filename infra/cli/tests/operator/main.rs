@@ -44,3 +44,4 @@ mod tabs;
 mod timers;
 mod trace;
 mod unrecorded;
+mod unproven;

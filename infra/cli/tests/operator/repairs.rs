@@ -126,6 +126,7 @@ async fn mixed(seed: u64, more: usize, youngest: &str) -> (Served, BTreeSet<Stri
     let (mut account, mut random, mut lost) = (shop(), fastrand::Rng::with_seed(seed), BTreeSet::new());
     account.created.insert(youngest.to_owned(), now() - 3 * DAY);
     account.set(BILLING, "RESTORE_SPAN", &format!("{}/{}", time(now() - 3 * HOUR), time(now() - HOUR)));
+    account.apply_earlier("shop", BILLING);
     for number in 0..TABLE.len() + more {
         let (case, .., is_sent) = TABLE[if number < TABLE.len() { number } else { random.usize(..TABLE.len()) }];
         let mut event = Event::new(&format!("e-{number}"), &format!("o-{}", random.usize(..4 + more / 3)));
@@ -203,7 +204,7 @@ async fn a_replay_without_the_flag_holds_back_discarded_and_edited_events() {
     let held = [Case::QuarantinedAgain, Case::Discarded, Case::Edited];
     let is_sent = |case| ![Case::Unpublished, Case::NotRouted, Case::Refused].contains(&case) && !held.contains(&case);
     let expected = TABLE.iter().enumerate().filter(|(_, row)| is_sent(row.0)).map(|(number, _)| format!("e-{number}"));
-    assert_eq!(BTreeSet::from_iter(ids(aws.account().sent.clone())), expected.collect());
+    assert_eq!(BTreeSet::from_iter(ids(aws.account().sent.clone())), expected.chain(["earlier".into()]).collect());
     assert_eq!(aws.tell("replay --missing").0, 2, "it needs a consumer");
 }
 
@@ -211,7 +212,9 @@ async fn a_replay_without_the_flag_holds_back_discarded_and_edited_events() {
 async fn a_printed_replay_stays_within_the_selection() {
     let mut account = shop();
     let late = Event { written_at: now() - DAY, ..Event::new("late", "o-1") };
-    [Event::new("early", "o-1"), late].iter().for_each(|event| account.publish("shop", event));
+    let applied = Event { written_at: late.written_at - 1, ..Event::new("applied", "o-2") };
+    [Event::new("early", "o-1"), applied, late].iter().for_each(|event| account.publish("shop", event));
+    account.apply(BILLING, "applied", now());
     let aws = account.serve().await;
     let (_, comparison) = aws.ask(&format!("reconcile --from {}", time(now() - DAY - HOUR)));
     assert!(comparison["caution"].as_str().unwrap().contains("set --from to the time of that change"), "{comparison}");
@@ -321,6 +324,7 @@ async fn each_caution_stands_once_above_the_replays_and_their_question() {
     [Event::new("e-1", "o-1"), Event::new("e-2", "o-1"), Event::new("e-3", "o-2")]
         .iter()
         .for_each(|event| account.publish("shop", event));
+    account.apply_earlier("shop", BILLING);
     account.dead_letters = Some(2);
     let aws = account.serve().await;
     let cautions = ["2 dead letters", "time of that change", "earlier name"];

@@ -183,9 +183,9 @@ async fn no_command_reads_the_tables_of_another_stage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_that_cannot_be_compared_is_named_and_gives_no_answer_if_it_is_the_only_one() {
+async fn a_source_that_cannot_be_compared_is_named_and_gives_no_answer_if_it_is_an_outbox_or_the_only_one() {
     let sources: [(&str, [i32; 2], Change); 4] = [
-        ("KeepDays", [0, 3], |account| account.set("shop-relay", "OUTBOX_KEEP_DAYS", "0")),
+        ("KeepDays", [3, 3], |account| account.set("shop-relay", "OUTBOX_KEEP_DAYS", "0")),
         ("kms:Decrypt", [3, 3], |account| account.denied.push("shop-outbox".into())),
         ("no outbox was found", [0, 0], |account| drop(account.functions.remove("shop-relay"))),
         ("another account", [0, 0], |account| {
@@ -376,6 +376,26 @@ async fn on_a_shared_event_bus_only_the_sources_of_the_rules_are_read() {
     let aws = on_one_bus().serve().await;
     finds_and_repairs(&aws, "reconcile --stack ledger", BOOK, "e-2");
     assert_eq!(requests_with(&aws, &["dev-shop-outbox"]), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_bus_behind_a_forwarding_rule_gives_no_answer() {
+    const SECOND: &str = "arn:aws:events:us-east-1:1:event-bus/second";
+    for selection in ["--stack ledger", "--stack ledger --stack shop"] {
+        for (admitted, is_forwarded, expected) in [("second", true, 3), ("second", false, 0), ("third", true, 0)] {
+            let mut account = on_one_bus();
+            account.apply(BOOK, "e-2", now());
+            account.admitted.get_mut(BOOK).unwrap().push(format!("arn:aws:events:us-east-1:1:rule/{admitted}/book"));
+            account.links.extend(is_forwarded.then(|| Link {
+                topic: BUS.into(),
+                endpoint: SECOND.into(),
+                ..Link::default()
+            }));
+            let (status, comparison) = account.serve().await.ask(&format!("reconcile {selection}"));
+            assert_eq!(status, expected, "{comparison}");
+            assert_eq!(comparison["unread"].to_string().contains("forwards events"), expected == 3, "{comparison}");
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

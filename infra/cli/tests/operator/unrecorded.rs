@@ -12,7 +12,10 @@ use crate::support::account::{Account, DAY, Event, HOUR, now, queue, topic};
 
 const BILLING: &str = "shop-billing";
 const PROPERTIES: [Property; 4] = [
-    ("consumer", &["works", "paused", "one of two queues paused", "not subscribed", "without inbox"]),
+    (
+        "consumer",
+        &["works", "paused", "paused for a redo", "one of two queues paused", "not subscribed", "without inbox"],
+    ),
     ("queue", &["empty", "busy", "deleted"]),
     ("event", &["kept", "just written", "older than the queue", "known to another consumer", "only in the log"]),
     ("last failure", &["none", "transient", "permanent", "quarantined"]),
@@ -30,6 +33,10 @@ fn account([consumer, messages, ..]: State) -> Account {
 
     match consumer {
         "paused" => account.is_paused = true,
+        "paused for a redo" => {
+            account.is_paused = true;
+            account.set(BILLING, "RESTORE_SPAN", "2020-01-01T03:00:00Z/2020-01-01T09:00:00Z");
+        }
         "one of two queues paused" => {
             account.add_queue(BILLING, "-old");
             account.disabled.insert(queue("shop-billing-old"));

@@ -14,7 +14,7 @@ from oncebox_dev.clients import depth
 
 from system.changes.helpers.traffic import PLACED, REFUNDED, Traffic
 from system.helpers import manual
-from system.helpers.services import MOST_ROUNDS, STARTER, USUAL_DELAY_SECONDS, Service, printed_replays, replaced, wait_until
+from system.helpers.services import MOST_ROUNDS, STARTER, USUAL_DELAY_SECONDS, Service, first_losses, printed_replays, replaced, wait_until
 from tests.starter_test import samples
 
 BOTH = f"EventTypes: {PLACED}, {REFUNDED}"
@@ -71,13 +71,13 @@ class Stack(Service):
         wait_until(is_settled, f"the queues of {self.name} are empty")
 
     def reconcile(self, waits=True):
-        """Runs the replays under "Next". The operator fixes an error only when `reconcile` has reported something."""
+        """Runs the printed replays. The operator fixes an error only when `reconcile` has reported something."""
         time.sleep(USUAL_DELAY_SECONDS * waits)
         for _ in range(MOST_ROUNDS):
             status, answer = self.ask("reconcile")
             if status == 0:
                 return
-            self.figures.update(self.run_replays(printed_replays("\n".join(answer["next"]))))
+            self.figures.update(self.run_replays(first_losses(answer) + printed_replays("\n".join(answer["next"]))))
             self.fix_errors()
             self.settle()
         self.figures.update(unreconciled=1)

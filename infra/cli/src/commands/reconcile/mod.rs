@@ -4,6 +4,7 @@
 //! event its state, and [`tally`] turns the states into the [`comparison`] and its advice.
 
 pub(crate) mod comparison;
+mod losses;
 mod tally;
 
 use std::pin::pin;
@@ -60,9 +61,12 @@ pub(crate) async fn run(aws: &Aws, system: &System, events: &Events, limit: usiz
         return Err(nothing_kept());
     }
     connections.note_unread(&aws.gaps);
+    connections.note_forwarding(aws, system).await;
 
     let until = events.until.or_else(|| aws.database.now().checked_sub(USUAL_DELAY).ok());
-    let unkept = connections.feeding(system).filter(|outbox| outbox.keep_days == 0 && outbox.is_selected);
+    let unkept = Vec::from_iter(connections.feeding(system).filter(|outbox| outbox.keep_days == 0));
+    unkept.iter().for_each(|outbox| aws.gaps.add(outbox.keeps_nothing()));
+    let unkept = unkept.into_iter().filter(|outbox| outbox.is_selected);
     let comparison = Comparison {
         from: events.from.map(Timestamp::as_millisecond),
         until: until.map(Timestamp::as_millisecond),

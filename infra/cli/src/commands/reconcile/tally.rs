@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jiff::Timestamp;
 use oncebox::operations::StoredEvent;
 
 use super::comparison::{Comparison, Counts, Difference, Doubts};
+use super::losses::Losses;
 use crate::aws::Aws;
 use crate::commands::events::Events;
 use crate::commands::repair::{self, MissingEvents};
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::system::{Function, System};
+use crate::invocations::answer::Verdict;
 use crate::judge::{Doubt, Judgement, State};
 use crate::shell::{Command, Options, Suggest};
 use crate::tables::outbox::id_of;
@@ -27,20 +28,11 @@ pub(super) struct Tally<'a> {
     losses: BTreeMap<(&'a str, &'a str), Losses<'a>>,
     /// Likewise, the events whose only doubt is that they are older than the queue.
     before_queue: BTreeMap<(&'a str, &'a str), Losses<'a>>,
+    /// By the name of the function and the type: when the earliest applied event was written, in epoch milliseconds.
+    first_applied: BTreeMap<(&'a str, String), i64>,
     /// The commands that list what is in quarantine.
     lists: BTreeSet<Command>,
     needs_redo: bool,
-}
-
-/// The events of one outbox that a replay must send to one consumer.
-struct Losses<'a> {
-    consumer: &'a Function,
-    outbox: &'a Outbox,
-    /// The type and id of each entity, or `None` if only their period can select them.
-    entities: Option<BTreeSet<(String, String)>>,
-    /// When the first and the last event were written, in epoch milliseconds.
-    first: i64,
-    last: i64,
 }
 
 impl<'a> Tally<'a> {
@@ -51,8 +43,19 @@ impl<'a> Tally<'a> {
         comparison: Comparison,
         limit: usize,
     ) -> Self {
-        let (losses, before_queue, lists) = Default::default();
-        Self { aws, system, connections, comparison, limit, losses, before_queue, lists, needs_redo: false }
+        let (losses, before_queue, first_applied, lists) = Default::default();
+        Self {
+            aws,
+            system,
+            connections,
+            comparison,
+            limit,
+            losses,
+            before_queue,
+            first_applied,
+            lists,
+            needs_redo: false,
+        }
     }
 
     pub(super) fn add_written(&mut self, events: &[&StoredEvent]) {
@@ -115,6 +118,12 @@ impl<'a> Tally<'a> {
         let broken = self.connections.broken_for(consumer, outbox, event).map(|one| repair::subscribe(who, &one));
         let known = &mut self.comparison.broken;
         known.extend(broken.map(Text::from).filter(|broken| !known.contains(broken)));
+        // An event can be stale although its handler has never seen it.
+        let is_stale = answer.as_ref().is_some_and(|answer| answer.verdict == Verdict::Stale);
+        if matches!(state, State::Applied | State::LostInRestore) && !is_stale {
+            let first = self.first_applied.entry((&consumer.name, event.event_type.clone())).or_insert(i64::MAX);
+            *first = event.created_at.min(*first);
+        }
         if state.is_replayed() || *state == State::Unsubscribed {
             let losses = self.losses.entry((&consumer.name, &outbox.table));
             losses.or_insert_with(|| Losses::new(consumer, outbox)).add(event, self.limit);
@@ -168,17 +177,26 @@ impl<'a> Tally<'a> {
         let of_type = Options::NONE.with_each("type", &selected.event_type);
         next.extend(self.lists.into_iter().map(|list| Text::from(list.options(of_type.clone()))));
         next.extend(self.needs_redo.then(|| Suggest::RestoreDryRun.within(scope).into()));
-        for losses @ Losses { consumer, outbox, .. } in self.losses.values() {
-            let replay = |events: Events| {
-                MissingEvents::new(system, self.connections, consumer, outbox, &events).replay().into()
-            };
-            next.extend(losses.selections(selected).into_iter().map(replay));
-        }
 
         for losses @ Losses { consumer, outbox, .. } in self.before_queue.values() {
             let missing = MissingEvents::new(system, self.connections, consumer, outbox, &losses.period(selected));
             self.comparison.conditional.push(missing.after_recreated_queue(system.label(consumer)));
         }
+        // The events of one entity say nothing about those before them.
+        let has_read_earlier = selected.aggregate.is_none() && selected.event.is_none();
+        for losses @ Losses { consumer, outbox, .. } in self.losses.values() {
+            let missing = |events: &Events| MissingEvents::new(system, self.connections, consumer, outbox, events);
+            let unproven = losses.unproven(|name| self.first_applied.get(&(&consumer.name, name.to_owned())).copied());
+            if unproven.is_empty() || !has_read_earlier {
+                next.extend(losses.selections(selected).iter().map(|events| missing(events).replay().into()));
+                continue;
+            }
+            let all = missing(&losses.period(selected));
+            self.comparison.conditional.push(all.without_earlier_event(system.label(consumer), &unproven));
+            let rest = losses.without(unproven, selected);
+            next.extend(rest.map(|(events, skipped)| missing(&events).skipping(&skipped).replay().into()));
+        }
+
         for doubts in &mut self.comparison.doubts {
             doubts.check += &repair::leave_out(&doubts.doubt, doubts.last);
         }
@@ -187,31 +205,5 @@ impl<'a> Tally<'a> {
         let before_replay = repair::cautions(self.aws, system, self.connections, receivers).await;
         let caution = (!before_replay.is_empty()).then_some(repair::ONLY_LOOKS_LOST);
         Comparison { before_replay, caution, next, ..self.comparison }
-    }
-}
-
-impl<'a> Losses<'a> {
-    fn new(consumer: &'a Function, outbox: &'a Outbox) -> Self {
-        Self { consumer, outbox, entities: Some(BTreeSet::new()), first: i64::MAX, last: i64::MIN }
-    }
-
-    fn add(&mut self, event: &StoredEvent, limit: usize) {
-        (self.first, self.last) = (self.first.min(event.created_at), self.last.max(event.created_at));
-        // Another program can write a partition key that is not TYPE#ID.
-        self.entities = self.entities.take().zip(event.aggregate.split_once('#')).and_then(|(mut all, (kind, id))| {
-            all.insert((kind.to_owned(), id.to_owned()));
-            (all.len() <= limit).then_some(all)
-        });
-    }
-
-    /// Selects each entity, which needs no scan, or else the period. Either way, a replay keeps an entity's order.
-    fn selections(&self, selected: &Events) -> Vec<Events> {
-        let Some(entities) = &self.entities else { return vec![self.period(selected)] };
-        entities.iter().map(|entity| Events { aggregate: Some(entity.clone()), ..selected.clone() }).collect()
-    }
-
-    fn period(&self, selected: &Events) -> Events {
-        let [from, until] = [self.first, self.last + 1].map(|at| Timestamp::from_millisecond(at).ok());
-        Events { from, until, ..selected.clone() }
     }
 }

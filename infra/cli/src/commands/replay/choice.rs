@@ -55,7 +55,7 @@ impl<'a> Chooser<'a> {
     }
 
     pub(super) fn admits(&self, event: &StoredEvent) -> bool {
-        event.published_at.is_some() && self.source.admit(event, self.aws.database.now()) == Admission::Sent
+        self.options.covers(event) && self.source.admit(event, self.aws.database.now()) == Admission::Sent
     }
 
     pub(super) fn can_have_effect(&self, state: &State) -> bool {

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use oncebox::dynamodb::Item;
+use oncebox::operations::StoredEvent;
 use oncebox::telemetry::redacted_message;
 use serde::Serialize;
 
@@ -21,7 +22,7 @@ use self::held_back::HeldBack;
 use self::plan::Plan;
 pub(crate) use self::restore_options::RestoreOptions;
 use self::source::Source;
-use super::events::Events;
+use super::events::{Events, Skip};
 use super::operator::{Operator, Writing};
 use super::repair::Conditional;
 use super::report::Report;
@@ -49,14 +50,17 @@ pub(crate) struct Replay {
     /// Send only what that consumer has lost, and nothing that is discarded, in quarantine or doubtful
     #[arg(long, requires = "consumer")]
     pub(crate) missing: bool,
+    /// Leave out the events of this type that were written before this time; can be repeated
+    #[arg(long, value_name = "TYPE@TIME", conflicts_with = "restore")]
+    pub(crate) skip: Vec<Skip>,
     /// Also send what is older than the queue. Only if the queue was created again, and the consumer has kept its name and handlers
     #[arg(long, requires = "missing", conflicts_with = "restore")]
     pub(crate) queue_recreated: bool,
     /// Also send what another consumer has handled and no longer takes. Only if this consumer does not repeat its effects
     #[arg(long, requires = "consumer", conflicts_with_all = ["missing", "restore"])]
     pub(crate) moved: bool,
-    /// Also send events to a FIFO queue after later ones of their entities. Only if the order does not matter, or with `Upsert::next`
-    #[arg(long, conflicts_with = "restore")]
+    /// Send FIFO events after later ones, or redo beside a running consumer. Only if the order does not matter, or with `Upsert::next`
+    #[arg(long)]
     pub(crate) out_of_order: bool,
     /// The outbox table, if several are selected, or if it is another service's
     #[arg(long, value_name = "TABLE", value_parser = NonEmptyStringValueParser::new())]
@@ -195,6 +199,13 @@ pub(crate) async fn run(
     Ok(replayed)
 }
 
+impl Replay {
+    /// Returns false for an event that `--skip` leaves out, or that the relay has yet to publish.
+    fn covers(&self, event: &StoredEvent) -> bool {
+        event.published_at.is_some() && !self.skip.iter().any(|skip| skip.covers(event))
+    }
+}
+
 impl Replayed {
     fn question(&self, replay: &Replay) -> String {
         let events = count(self.events, "event");
@@ -235,6 +246,7 @@ fn command(replay: &Replay, after: Option<&str>, scope: &Options) -> Command {
         .options()
         .with_each("consumer", &replay.consumer)
         .with_flag("missing", replay.missing)
+        .with_each("skip", &replay.skip)
         .with_flag("queue-recreated", replay.queue_recreated)
         .with_flag("moved", replay.moved)
         .with_flag("out-of-order", replay.out_of_order)
@@ -273,7 +285,8 @@ mod tests {
 
     #[test]
     fn a_continuation_repeats_the_flags() {
-        let flags = "--type Paid --consumer ledger --missing --queue-recreated --out-of-order --outbox shop --rate 5";
+        let flags = "--type Paid --consumer ledger --missing --skip a@b@2027-01-15T03:00:00Z --queue-recreated \
+            --out-of-order --outbox shop --rate 5";
         let options = Replay::augment_args(clap::Command::new("replay")).no_binary_name(true);
         let replay = Replay::from_arg_matches(&options.get_matches_from(flags.split(' '))).unwrap();
         assert_eq!(command(&replay, Some("key"), &Options::NONE).line(), format!("oncebox replay {flags} --after key"));

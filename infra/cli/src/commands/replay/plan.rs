@@ -93,8 +93,7 @@ impl<'a> Plan<'a> {
         let mut kept = KeptEvents::new(self.aws, &outbox.table, &self.selection).after(start);
         {
             let mut batches = pin!(self.invoker.in_order(kept.batches(), |mut events| {
-                // The relay publishes the others.
-                events.retain(|event| event.published_at.is_some());
+                events.retain(|event| self.options.covers(event));
                 events.retain(|event| {
                     for consumer in
                         self.consumers.iter().filter(|one| connections.refusing_filter(one, outbox, event).is_some())

@@ -282,9 +282,7 @@ mod tests {
             Vec::from_iter(health(consumer).concerns[0].next.iter().map(Text::to_string))
         };
         assert_eq!(next(false), ["oncebox resume mail"]);
-        assert!(
-            next(true)[0].starts_with("oncebox replay --restore --dry-run") && next(true)[1] == "oncebox resume mail"
-        );
+        assert_eq!(next(true), ["oncebox replay --restore --dry-run", "oncebox replay --restore"]);
     }
 
     #[test]

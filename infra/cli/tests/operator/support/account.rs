@@ -191,6 +191,13 @@ impl Account {
         self.put(&self.setting(function, "INBOX_TABLE"), row);
     }
 
+    /// Adds an applied event from before all others, which shows that the consumer has always had its handler.
+    pub(crate) fn apply_earlier(&mut self, service: &str, function: &str) {
+        let at = now() - 6 * DAY;
+        self.publish(service, &Event { written_at: at, occurred_at: at, ..Event::new("earlier", "o-earlier") });
+        self.apply(function, "earlier", at);
+    }
+
     pub(crate) fn quarantine(&mut self, function: &str, event: &Event, queue_name: &str) {
         let row = item([
             ("pk", text(self.key(function, &event.id))),

@@ -1,0 +1,78 @@
+//! The events that a replay must send to a consumer, and those of them that may never have been meant for it.
+//!
+//! A consumer with a new handler or a new name has no inbox row for the earlier events. Only an applied event shows since when it
+//! has handled a type under its present name. A scan has no order, so that time is known only at the end.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+use oncebox::operations::StoredEvent;
+
+use crate::commands::events::{Events, Skip};
+use crate::deployment::connections::Outbox;
+use crate::deployment::system::Function;
+
+/// The events of one outbox that a replay must send to one consumer.
+pub(super) struct Losses<'a> {
+    pub(super) consumer: &'a Function,
+    pub(super) outbox: &'a Outbox,
+    /// The type and id of each entity, or `None` if only their period can select them.
+    entities: Option<BTreeSet<(String, String)>>,
+    /// When the first and the last event of each type were written, in epoch milliseconds.
+    types: BTreeMap<String, (i64, i64)>,
+}
+
+impl<'a> Losses<'a> {
+    pub(super) fn new(consumer: &'a Function, outbox: &'a Outbox) -> Self {
+        Self { consumer, outbox, entities: Some(BTreeSet::new()), types: BTreeMap::new() }
+    }
+
+    pub(super) fn add(&mut self, event: &StoredEvent, limit: usize) {
+        let at = event.created_at;
+        let (first, last) = self.types.entry(event.event_type.clone()).or_insert((at, at));
+        (*first, *last) = (at.min(*first), at.max(*last));
+        // Another program can write a partition key that is not TYPE#ID.
+        self.entities = self.entities.take().zip(event.aggregate.split_once('#')).and_then(|(mut all, (kind, id))| {
+            all.insert((kind.to_owned(), id.to_owned()));
+            (all.len() <= limit).then_some(all)
+        });
+    }
+
+    /// Selects each entity, which needs no scan, or else the period. Either way, a replay keeps an entity's order.
+    pub(super) fn selections(&self, selected: &Events) -> Vec<Events> {
+        let Some(entities) = &self.entities else { return vec![self.period(selected)] };
+        entities.iter().map(|entity| Events { aggregate: Some(entity.clone()), ..selected.clone() }).collect()
+    }
+
+    pub(super) fn period(&self, selected: &Events) -> Events {
+        covering(self.types.values().copied(), selected).unwrap_or_else(|| selected.clone())
+    }
+
+    /// Returns the lost events that no applied event of their type precedes. `first_applied` is when that one was written.
+    pub(super) fn unproven(&self, first_applied: impl Fn(&str) -> Option<i64>) -> Vec<Skip> {
+        let skip = |(event_type, &(first, last)): (&String, &(i64, i64))| {
+            let until = first_applied(event_type).unwrap_or(i64::MAX).min(last + 1);
+            let skip = Skip { event_type: event_type.clone(), until: Timestamp::from_millisecond(until).ok()? };
+            (first < until).then_some(skip)
+        };
+        self.types.iter().filter_map(skip).collect()
+    }
+
+    /// Returns the period of the other losses, and the unproven events that are in it. A replay for each type would break an
+    /// entity's order.
+    pub(super) fn without(&self, mut unproven: Vec<Skip>, selected: &Events) -> Option<(Events, Vec<Skip>)> {
+        let rest = self.types.iter().map(|(event_type, &(first, last))| {
+            let skip = unproven.iter().find(|skip| skip.event_type == *event_type);
+            (skip.map_or(first, |skip| skip.until.as_millisecond()), last)
+        });
+        let period = covering(rest.filter(|(first, last)| first <= last), selected)?;
+        unproven.retain(|skip| Some(skip.until) > period.from);
+        Some((period, unproven))
+    }
+}
+
+fn covering(periods: impl Iterator<Item = (i64, i64)>, selected: &Events) -> Option<Events> {
+    let (first, last) = periods.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)))?;
+    let [from, until] = [first, last + 1].map(|at| Timestamp::from_millisecond(at).ok());
+    Some(Events { from, until, ..selected.clone() })
+}
