@@ -33,6 +33,7 @@ use crate::commands::quarantine::final_discard;
 use crate::commands::quarantine::list::list;
 use crate::commands::quarantine::resolve::resolve;
 use crate::commands::quarantine::show::show;
+use crate::commands::switch::Switch;
 use crate::commands::{doctor, erase, reconcile, replay, restore, status, switch, timers, trace};
 use crate::deployment::discovery;
 use crate::deployment::scope::Scope;
@@ -132,7 +133,9 @@ async fn dispatch(
         Command::Replay(replay) => out.print(&replay::run(aws, &system, &Prompt, &replay, explain).await?),
         Command::Reconcile { events, limit } => out.print(&reconcile::run(aws, &system, &events, limit).await?),
         Command::Pause(consumer) => out.print(&switch::run(aws, &system, &Prompt, &consumer, false).await?),
-        Command::Resume(consumer) => out.print(&switch::run(aws, &system, &Prompt, &consumer, true).await?),
+        Command::Resume { switch, with_span } => {
+            out.print(&switch::run(aws, &system, &Prompt, &Switch { with_span, ..switch }, true).await?)
+        }
         Command::Doctor => out.print(&doctor::run(aws, system).await?),
         Command::Ui { port, allow_writes } => ui::run(aws, &system, scope, port, allow_writes).await,
         Command::Completion { .. } => Ok(0),

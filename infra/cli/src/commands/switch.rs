@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::operator::{Operator, Writing};
 use super::report::Report;
+use super::restore::record_spans;
 use crate::aws::Aws;
 use crate::deployment::queue::Queue;
 use crate::deployment::system::{Setting, System};
@@ -22,6 +23,9 @@ pub(crate) struct Switch {
     pub(crate) consumer: String,
     #[command(flatten)]
     pub(crate) writing: Writing,
+    /// Whether a consumer with `RESTORE_SPAN` may be resumed.
+    #[arg(skip)]
+    pub(crate) with_span: bool,
 }
 
 /// A consumer whose deliveries were switched on or off.
@@ -44,6 +48,16 @@ pub(crate) async fn run(
 ) -> Result<Switched, Failure> {
     let function = system.consumer(&arguments.consumer)?;
     let consumer = function.owner();
+    if enable && function.is_restored() && !arguments.with_span {
+        return Err(Failure::Usage(
+            text!(
+                "{consumer} has RESTORE_SPAN, so new events could overtake those that are not redone yet. First finish the redo: "
+            ) + Suggest::Restore.within(&system.scope)
+                + " Only if it has finished, or the manual's page on restores says so: "
+                + Suggest::ResumeWithSpan.of(system.unique_name(function), &system.scope),
+        ));
+    }
+
     let mut question = text!("Deliver messages to {consumer} (function {}) again?", function.name);
     let mut switched =
         Switched { consumer: consumer.to_owned(), is_enabled: enable, is_dry_run: false, retention_seconds: None };
@@ -59,18 +73,16 @@ pub(crate) async fn run(
             keeps_messages(switched.retention_seconds)
         );
     }
-    if enable && function.is_restored() {
-        question = question
-            + " It has RESTORE_SPAN. If events are still lost, finish "
-            + Suggest::Restore.within(&system.scope).in_backticks()
-            + " first, or new ones overtake them.";
-    }
     if !arguments.writing.proceed(operator, &question)? {
         return Ok(Switched { is_enabled: !function.is_paused(), is_dry_run: true, ..switched });
     }
     if let Some(table) = function.setting(Setting::QuarantineTable) {
         let action = if enable { "resume" } else { "pause" };
         audit::record(aws, table, consumer, &aws.user().await?, action).await?;
+    }
+    if enable {
+        // The redo may never have begun, and a later restore must know that.
+        record_spans(aws, function, false).await?;
     }
     for mapping in function.queues() {
         let request = aws.lambda.update_event_source_mapping().uuid(&mapping.id).enabled(enable);

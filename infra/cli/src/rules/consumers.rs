@@ -32,10 +32,11 @@ impl Doctor<'_> {
         }
         if function.has_paused_queue() {
             let scope = &self.facts.system.scope;
-            let restore = function
-                .is_restored()
-                .then(|| text!("finish ") + Suggest::Restore.within(scope).in_backticks() + ", and then: ");
-            let fix = restore.unwrap_or_default() + Suggest::Resume.of(self.facts.system.unique_name(function), scope);
+            let fix = if function.is_restored() {
+                text!("finish the redo, which prints how to resume it: ") + Suggest::Restore.within(scope)
+            } else {
+                Suggest::Resume.of(self.facts.system.unique_name(function), scope).into()
+            };
             self.report(
                 "paused",
                 name,

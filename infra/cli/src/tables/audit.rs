@@ -1,7 +1,7 @@
 //! The record of what people did, in the quarantine table itself.
 //!
 //! The rows have the partition key `audit#{subject}` and no owner, so lists do not contain them. The subject is the partition
-//! key of a message in quarantine, the name of a consumer, `replay#{outbox table}`, or `entity#{id}`.
+//! key of a message in quarantine, the name of a consumer, `replay#{outbox table}`, `spans#{function}`, or `entity#{id}`.
 
 use aws_sdk_dynamodb::types::{AttributeValue, Put};
 use oncebox::dynamodb::Item;
@@ -61,6 +61,11 @@ impl Record {
 /// Records an action before it is carried out, so that none is missing. It can fail afterwards.
 pub(crate) async fn record(aws: &Aws, table: &str, subject: &str, user: &str, action: &str) -> Result<(), Failure> {
     write(aws, table, subject, user, action, Item::new()).await.map(drop).map_err(nothing_done)
+}
+
+/// Records a state, which unlike an action can follow the work of a command.
+pub(crate) async fn record_state(aws: &Aws, table: &str, subject: &str, state: &str) -> Result<(), Failure> {
+    write(aws, table, subject, &aws.user().await?, state, Item::new()).await.map(drop)
 }
 
 /// Records an action on an entity or one of its timers, if the system has a quarantine table.

@@ -116,7 +116,13 @@ Without --until, events of the last minute are left out, because they can still 
     Pause(Switch),
     /// Deliver messages to a paused consumer again
     #[command(after_help = "Example:\n  oncebox resume payment")]
-    Resume(Switch),
+    Resume {
+        #[command(flatten)]
+        switch: Switch,
+        /// Resume it although it has RESTORE_SPAN. A finished redo prints this command
+        #[arg(long)]
+        with_span: bool,
+    },
     /// Check the deployed system for mistakes
     #[command(after_help = "Example:\n  oncebox doctor --system shop")]
     Doctor,
@@ -153,7 +159,7 @@ impl Command {
                 | Self::Timers(Timers::List { .. } | Timers::Show { .. })
                 | Self::Reconcile { .. }
                 | Self::Pause(_)
-                | Self::Resume(_)
+                | Self::Resume { .. }
                 | Self::Replay(Replay { consumer: Some(_), outbox: Some(_), .. })
                 | Self::Doctor
                 | Self::Ui { allow_writes: false, .. }

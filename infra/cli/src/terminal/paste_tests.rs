@@ -70,7 +70,7 @@ fn suggested(kind: Suggest, id: &str) -> shell::Command {
     let command = kind.within(&scope.arguments());
     match kind {
         Status | Doctor | ListTimers | ReplayDryRun | Restore | RestoreDryRun => command,
-        Trace | Resume | Erase | ShowTimers => command.operand(id),
+        Trace | Pause | Resume | ResumeWithSpan | Erase | ShowTimers => command.operand(id),
         Reconcile => command.options(events.options()),
         Replay | ReplayMissing | ReplayToRecreatedQueue => {
             command.option("consumer", id).option("outbox", id).options(events.options())

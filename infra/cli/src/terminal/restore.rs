@@ -23,6 +23,12 @@ impl Print for Restored {
         let open_losses = Vec::from_iter(self.losses.iter().filter(|loss| loss.is_open()));
 
         print_tables(screen, &self.tables.tables);
+        // The forecast can change with the correction, so only a dry run shows it.
+        if self.is_refused() && !self.is_dry_run {
+            screen.list("Warnings", self.tables.warnings.iter().cloned());
+            print_refusal(screen, self);
+            return screen.line("Nothing was done.");
+        }
         print_forecasts(screen, self);
         print_losses(screen, &open_losses);
         print_accepted_losses(screen, &self.losses);
@@ -32,6 +38,7 @@ impl Print for Restored {
         print_discarded(screen, &self.discarded);
         screen.line(NOT_REPAIRED);
         print_problems(screen, &self.tables);
+        print_refusal(screen, self);
 
         if self.waiting.len().max(open_losses.len()).max(self.to_compare.len()).max(self.discarded.len()) > MAX_LISTED {
             screen.line("With --json, all events are listed.");
@@ -180,8 +187,12 @@ fn print_doubts(screen: &mut Screen, events: &[Doubtful]) {
 fn print_problems(screen: &mut Screen, tables: &Tables) {
     let gaps = tables.gaps.iter().filter(|gap| !gap.is_accepted);
     screen.list("More can be lost; correct this, or add --accept-losses", gaps.map(|gap| gap.cause.clone()));
-    screen.list("Correct this", tables.problems.iter().cloned());
     screen.list("Warnings", tables.warnings.iter().cloned());
+}
+
+fn print_refusal(screen: &mut Screen, report: &Restored) {
+    screen.list("The redo is refused until you correct this", report.tables.problems.iter().cloned());
+    screen.conditional(&report.conditional);
 }
 
 /// Prints what the operator does after a finished restore.
@@ -194,7 +205,7 @@ fn print_next_steps(screen: &mut Screen, report: &Restored) {
     });
     let compare = (!report.to_compare.is_empty())
         .then(|| text!("check the items of the listed events, but copy no value that a bug has written"));
-    let resume = report.to_resume.iter().map(|consumer| Suggest::Resume.of(consumer, &report.scope).into());
+    let resume = report.to_resume.iter().map(|consumer| Suggest::ResumeWithSpan.of(consumer, &report.scope).into());
     screen.next(compare.into_iter().chain(resume).chain(apis).chain(clients));
 }
 

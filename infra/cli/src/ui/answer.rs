@@ -136,7 +136,7 @@ impl Ui<'_> {
                 } else if !enable && function.is_paused() {
                     return Err(Failure::Usage(text!("{consumer} is already paused")));
                 }
-                let options = switch::Switch { consumer, writing: ASKED };
+                let options = switch::Switch { consumer, writing: ASKED, with_span: false };
                 let switched = switch::run(aws, system, &Form::Confirmed, &options, enable).await?;
                 self.live.forget_deployment();
                 views::actions::switched(&switched)

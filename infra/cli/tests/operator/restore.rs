@@ -137,18 +137,41 @@ async fn a_restore_brings_back_the_writes_names_what_is_lost_and_repeats_nothing
     set_span("billing", &format!("{before_the_stack}/{}", SystemClock.now())).await;
     assert!(error(&["replay", "--restore"]).contains("set INBOX_TABLE to the table from before the restore"));
     let span = format!("{from}/{}", SystemClock.now());
+    let assert_refused = async |flags: &[&str], problem: &str| {
+        let before = stack.items("quarantine").await;
+        let refused = tool.run(&[&["replay", "--restore", "--lost", "--accept-losses", "--yes"], flags].concat());
+        let told = String::from_utf8(refused.stdout).unwrap();
+        assert!(refused.status.code() == Some(1) && told.contains(problem), "{told}");
+        assert!(read_tables(&stack, old).await == tables && read_tables(&stack, restored).await == backup);
+        assert_eq!(stack.items("quarantine").await, before);
+        told
+    };
+    // The operator forgets the names of the new tables.
+    set_span("billing", &span).await;
+    for flags in [&[][..], &["--consumer", "billing"]] {
+        let told = assert_refused(flags, "deploy it with the names of the restored tables").await;
+        let (remedy, only_if) = told.split_once("Only if").unwrap();
+        assert!(!remedy.contains("--in-place") && only_if.contains("--in-place"), "{told}");
+    }
     deploy(&stack, &span);
     set_span("order-projection", &span).await;
-    assert!(error(&["replay", "--restore", "--yes"]).contains("so a redo would write twice"));
-    let (_, named) =
-        tool.json(&["replay", "--restore", "--dry-run", "--consumer", "order-projection", "--event", "none"]);
-    for warning in ["so a redo would write twice", "order-projection is not paused", "the selection has no lost event"]
-    {
-        assert!(named["warnings"].to_string().contains(warning), "{named}");
-    }
+    assert_refused(&[], "order-projection uses tables that are older than the backup").await;
+    let (_, named) = tool.json(&["replay", "--restore", "--dry-run", "--event", "none"]);
+    assert!(named["problems"].to_string().contains("so a redo would write twice"), "{named}");
+    assert!(named["warnings"].to_string().contains("the selection has no lost event"), "{named}");
     assert_eq!(named["tables"][0]["backup_at"], from.as_millisecond());
     set_span("order-projection", "").await;
-    assert!(error(&["resume", "billing"]).contains("finish `oncebox replay --restore` first"));
+
+    let resumed = tool.run(&["resume", "billing", "--yes"]);
+    let told = String::from_utf8(resumed.stderr).unwrap();
+    assert!(resumed.status.code() == Some(2) && told.contains("First finish the redo"), "{told}");
+    assert!(tool.text(&["status"]).contains("billing was paused"));
+    stack.enable_event_sources("inventory", true).await.unwrap();
+    let told = assert_refused(&[], "inventory is not paused").await;
+    assert!(told.split_once("Only if").unwrap().1.contains("--out-of-order"), "{told}");
+    let (_, allowed) = tool.json(&["replay", "--restore", "--dry-run", "--out-of-order"]);
+    assert_eq!(allowed["problems"], json!([]));
+    assert!(tool.paste(told[told.find("oncebox pause").unwrap()..].lines().next().unwrap(), "--yes").status.success());
     assert_eq!(tool.text(&["status"]).matches("replay --restore --dry-run").count(), 1);
 
     let (status, forecast) = tool.json(&["replay", "--restore", "--dry-run"]);
@@ -213,7 +236,8 @@ async fn a_restore_brings_back_the_writes_names_what_is_lost_and_repeats_nothing
     // Copies of all events wait in the queues.
     assert_eq!(tool.json(&["replay", "--yes"]).0, 0);
     for consumer in CONSUMERS {
-        assert_eq!(tool.json(&["resume", consumer, "--yes"]).1["is_enabled"], true);
+        let resume = printed.lines().find(|line| line.contains(&format!("oncebox resume {consumer}"))).unwrap();
+        assert!(tool.paste(resume, "--yes").status.success(), "{resume}");
         stack.wait_for_empty_queue(consumer).await;
     }
     lambda.delete_function_concurrency().function_name(api).send().await.unwrap();

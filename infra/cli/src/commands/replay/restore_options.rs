@@ -3,6 +3,8 @@
 use clap::Args;
 use oncebox::restore::Decision;
 
+use crate::shell::Options;
+
 /// What an operator says about the selected events that wait.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "After a restore")]
@@ -10,6 +12,12 @@ pub(crate) struct RestoreOptions {
     /// Redo the writes that consumers with RESTORE_SPAN have lost, in their first order
     #[arg(long, conflicts_with_all = ["after", "rate", "missing", "outbox"])]
     pub(crate) restore: bool,
+    /// Also redo in tables that are older than the backup. Only if you have copied the backup's items into them
+    #[arg(long, requires = "restore")]
+    pub(crate) in_place: bool,
+    /// Forget an earlier span whose redo was not finished. Only if you went back to the old tables after that restore
+    #[arg(long, requires = "restore")]
+    pub(crate) abandoned: bool,
     /// The restored tables lack the writes of the selected events at an edge of the span
     #[arg(long, requires = "restore")]
     lost: bool,
@@ -35,6 +43,19 @@ impl RestoreOptions {
         let response = self.status.map(|status| (status, self.body.clone().unwrap_or_default()));
         let decision = Decision { is_done: self.done, is_lost: self.lost, accepts: self.accept, response };
         (decision != Decision::default()).then_some(decision)
+    }
+
+    /// Returns these options as they were typed, without `--restore`.
+    pub(crate) fn options(&self) -> Options {
+        Options::NONE
+            .with_flag("in-place", self.in_place)
+            .with_flag("abandoned", self.abandoned)
+            .with_flag("lost", self.lost)
+            .with_flag("done", self.done)
+            .with_flag("accept", self.accept)
+            .with_flag("accept-losses", self.accept_losses)
+            .with_each("status", self.status)
+            .with_each("body", &self.body)
     }
 
     /// Returns the decision as it was typed, without the body.

@@ -2,11 +2,14 @@
 //!
 //! [`tables`] checks the restored tables. [`search`] finds the lost events by asking the [`consumers`], which then redo them.
 //! [`selection`] says to which events the operator's decision applies, and [`losses`] has what no redo brings back.
+//! [`refusals`] and the [`history`] of earlier restores stop a redo that would do harm.
 
 mod consumers;
 mod discards;
+mod history;
 mod inbox;
 mod losses;
+mod refusals;
 mod replaced;
 mod report;
 mod search;
@@ -18,18 +21,21 @@ use oncebox::restore::{Lost, Restore};
 
 use self::consumers::Functions;
 pub(crate) use self::discards::Discarded;
+use self::history::Lacking;
+pub(crate) use self::history::record_spans;
 use self::losses::Producers;
 pub(crate) use self::losses::{Kind, Loss};
 pub(crate) use self::report::{Doubtful, Restored, Waiting};
 use self::search::Search;
 use self::selection::{check_has_decision, check_one_consumer, decision_for, is_narrowed, matches};
 pub(crate) use self::tables::{Tables, UsedTable};
-use super::events::Events;
 use super::operator::Operator;
 use super::replay::{Replay, RestoreOptions};
+use super::report::Report;
 use crate::aws::Aws;
 use crate::deployment::system::{Setting, System};
 use crate::failure::Failure;
+use crate::shell::Options;
 use crate::tables::audit;
 use crate::text::text;
 
@@ -47,17 +53,25 @@ pub(crate) async fn run(
     let (functions, producers) = (Functions::new(aws, system).await?, Producers::new(aws, system)?);
     let only = functions.select(system, replay.consumer.as_deref(), &producers)?;
     let mut report = Restored { is_dry_run: writing.dry_run, scope: system.scope.clone(), only, ..Restored::default() };
-    read_tables(aws, system, &functions, &producers, &mut report).await?;
+    let restored = Vec::from_iter(functions.all.iter().chain(&producers.all));
+    report.tables = Tables::read(aws, system, &restored, options.in_place).await?;
+    report.apis = producers.all.iter().map(|(function, _)| function.name.clone()).collect();
+    report.tables.gaps.extend(producers.gaps(aws));
+    let mut lacking = Vec::new();
+    for (function, spans) in &restored {
+        lacking.extend(Lacking::read(aws, function, spans).await?);
+    }
+    refusals::check_spans(&mut report, &lacking, replay);
 
     let search = Search { aws, system, functions: &functions, producers: &producers };
     let (mut restore, replaced) = search.find_lost(&mut report).await?;
     losses::find_accepted(aws, system, &mut report.losses, &mut report.tables.gaps).await?;
 
     let forecast = forecast(&mut restore, &report, options);
-    check_forecast(forecast, selected, &functions, &mut report)?;
+    check_forecast(forecast, replay, system, &functions, &mut report);
     report.events = forecast.len();
     report.list(forecast, |event| matches(selected, event));
-    if writing.dry_run {
+    if writing.dry_run || report.is_refused() {
         report.list_doubts(restore, replaced)?;
         return Ok(report);
     }
@@ -71,6 +85,12 @@ pub(crate) async fn run(
         operator.confirm(&report.question(options, to_accept).into())?;
     }
 
+    for spans in &lacking {
+        spans.abandon(aws).await?;
+    }
+    for (function, _) in &restored {
+        record_spans(aws, function, false).await?;
+    }
     if options.accept_losses {
         losses::accept(aws, system, &mut report.losses, &mut report.tables.gaps).await?;
     }
@@ -82,24 +102,15 @@ pub(crate) async fn run(
     report.redone = Some(report.events - left.len());
     report.list(&left, |_| true);
     report.list_doubts(restore, replaced)?;
-    Ok(report)
-}
-
-/// Adds the tables of consumers and producers to the report, and refuses a consumer whose tables were not restored.
-async fn read_tables(
-    aws: &Aws,
-    system: &System,
-    functions: &Functions<'_>,
-    producers: &Producers<'_>,
-    report: &mut Restored,
-) -> Result<(), Failure> {
-    report.tables = Tables::read(aws, system, &Vec::from_iter(functions.all.iter().chain(&producers.all))).await?;
-    report.apis = producers.all.iter().map(|(function, _)| function.name.clone()).collect();
-    report.tables.gaps.extend(producers.gaps(aws));
-    for (function, _) in &functions.all {
-        report.refuse_unless_named(report.tables.check_restored(function.owner()))?;
+    if !report.needs_attention() {
+        for (function, _) in &restored {
+            let recorded = record_spans(aws, function, true).await;
+            recorded.map_err(|failure| {
+                Failure::Failed(text!("the redo has finished, but the CLI {failure}; repeat the command"))
+            })?;
+        }
     }
-    Ok(())
+    Ok(report)
 }
 
 /// Returns the lost events in their order. Losses that the operator has not accepted hold back the events behind them.
@@ -112,36 +123,34 @@ fn forecast<'a>(restore: &'a mut Restore, report: &Restored, options: &RestoreOp
     restore.forecast()
 }
 
-/// Refuses events that would write twice, and warns of a selection without events and of consumers that are not paused.
+/// Notes why the redo is refused, and warns of a selection without events.
 fn check_forecast(
     forecast: &[Lost],
-    selected: &Events,
+    replay: &Replay,
+    system: &System,
     functions: &Functions<'_>,
     report: &mut Restored,
-) -> Result<(), Failure> {
-    for event in forecast {
-        report.refuse_unless_named(report.tables.check_writes(&event.consumer, |table| event.may_write(table)))?;
+) {
+    let consumers = Vec::from_iter(functions.all.iter().map(|(function, _)| function.owner()));
+    refusals::check_tables(report, &consumers, forecast, replay);
+    if !forecast.is_empty() {
+        refusals::check_paused(report, system, replay);
     }
 
     // This is no error, because an interrupted command can have finished the event.
-    if is_narrowed(selected) && !forecast.iter().any(|event| matches(selected, event)) {
-        report
-            .tables
-            .warnings
-            .push("the selection has no lost event; --event takes an id from the column EVENT".into());
+    if is_narrowed(&replay.events) && !forecast.iter().any(|event| matches(&replay.events, event)) {
+        let warning = "the selection has no lost event; --event takes an id from the column EVENT";
+        report.tables.warnings.push(warning.into());
     }
-    for consumer in functions.all.iter().map(|(function, _)| function.owner().to_owned()) {
-        if !forecast.is_empty() && !report.paused.contains(&consumer) {
-            report.tables.warnings.push(text!("{consumer} is not paused, so new events can overtake the lost ones"));
-        }
-    }
-    Ok(())
 }
 
 /// Records in each consumer's quarantine table who has started the redo, and with which decision.
 async fn record_redo(aws: &Aws, functions: &Functions<'_>, replay: &Replay) -> Result<(), Failure> {
     let event = replay.events.event.as_ref().map(|id| format!(" --event {id}")).unwrap_or_default();
-    let action = format!("replay --restore{event}{}", replay.after_restore.flags());
+    let lifted = Options::NONE
+        .with_flag("in-place", replay.after_restore.in_place)
+        .with_flag("out-of-order", replay.out_of_order);
+    let action = format!("replay --restore{event}{}{lifted}", replay.after_restore.flags());
     for (function, _) in &functions.all {
         if let Some(table) = function.setting(Setting::QuarantineTable) {
             audit::record(aws, table, &format!("restore#{}", function.owner()), &aws.user().await?, &action).await?;

@@ -7,10 +7,10 @@ use super::discards::Discarded;
 use super::losses::Loss;
 use super::replaced::ReplacedUpserts;
 use super::tables::Tables;
+use crate::commands::repair::Conditional;
 use crate::commands::replay::{Forecast, RestoreOptions};
 use crate::commands::report::Report;
 use crate::failure::Failure;
-use crate::text::Text;
 use crate::wording::count;
 
 /// What a restore will redo, or what is left of it.
@@ -34,6 +34,8 @@ pub(crate) struct Restored {
     pub(crate) discarded: Vec<Discarded>,
     #[serde(flatten)]
     pub(crate) tables: Tables,
+    /// The commands that redo although one of the `problems` stays.
+    pub(crate) conditional: Vec<Conditional>,
     /// The consumers whose queues are paused.
     pub(crate) paused: Vec<String>,
     /// The names by which `resume` finds their functions.
@@ -93,16 +95,8 @@ pub(crate) struct Missing {
 }
 
 impl Restored {
-    /// Makes a refusal only a warning if the operator has named a consumer, whose items may have been restored in place.
-    pub(super) fn refuse_unless_named(&mut self, check: Result<(), Failure>) -> Result<(), Failure> {
-        let refusal = match check {
-            Err(refusal) if self.only.is_some() => Text::from(refusal),
-            _ => return check,
-        };
-        if !self.tables.warnings.contains(&refusal) {
-            self.tables.warnings.push(refusal);
-        }
-        Ok(())
+    pub(crate) fn is_refused(&self) -> bool {
+        !self.tables.problems.is_empty()
     }
 
     /// Counts the losses and gaps that need `--accept-losses`.
@@ -194,8 +188,6 @@ impl Restored {
 
 impl Report for Restored {
     fn needs_attention(&self) -> bool {
-        self.waiting.iter().any(|event| event.reason != "depends")
-            || self.to_accept() > 0
-            || !self.tables.problems.is_empty()
+        self.waiting.iter().any(|event| event.reason != "depends") || self.to_accept() > 0 || self.is_refused()
     }
 }

@@ -25,8 +25,8 @@ const PRECISION: Duration = Duration::from_secs(1);
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Tables {
     pub(crate) tables: Vec<UsedTable>,
-    /// What is wrong, and keeps the exit status from 0.
-    pub(crate) problems: Vec<String>,
+    /// Why the redo is refused.
+    pub(crate) problems: Vec<Text>,
     /// What keeps the exit status from 0 until the operator accepts it.
     pub(crate) gaps: Vec<Gap>,
     pub(crate) warnings: Vec<Text>,
@@ -45,7 +45,12 @@ pub(crate) struct UsedTable {
 
 impl Tables {
     /// Describes the tables of the functions that have a span, and refuses a span that does not fit its backup.
-    pub(super) async fn read(aws: &Aws, system: &System, restored: &[&(&Function, Spans)]) -> Result<Self, Failure> {
+    pub(super) async fn read(
+        aws: &Aws,
+        system: &System,
+        restored: &[&(&Function, Spans)],
+        in_place: bool,
+    ) -> Result<Self, Failure> {
         let (mut found, mut described) = (Self::default(), BTreeMap::new());
         for (function, spans) in restored {
             let Some((backup, _)) = spans.latest() else { continue };
@@ -65,7 +70,7 @@ impl Tables {
             }
         }
         if let Some((_, span_end)) = restored.iter().filter_map(|(_, spans)| spans.latest()).max() {
-            found.find_users_without_span(system, span_end);
+            found.find_users_without_span(system, span_end, in_place);
         }
         Ok(found)
     }
@@ -74,10 +79,13 @@ impl Tables {
         self.tables.iter().filter(move |used| used.function == function).map(|used| used.table.as_str())
     }
 
-    fn find_users_without_span(&mut self, system: &System, span_end: Timestamp) {
+    fn find_users_without_span(&mut self, system: &System, span_end: Timestamp, in_place: bool) {
+        let may_be_restored = |table: &&String| {
+            self.tables.iter().any(|used| used.table == **table && (in_place || used.is_new != Some(false)))
+        };
         for function in &system.functions {
             if function.setting(Setting::RestoreSpan).is_none()
-                && let Some(shared) = function.tables.iter().find(|name| self.may_be_restored(name))
+                && let Some(shared) = function.tables.iter().find(may_be_restored)
             {
                 let cause = format!(
                     "{} uses the table {shared}, but has no RESTORE_SPAN; if it writes that table and you have restored it, deploy it with the span, or \
@@ -89,35 +97,17 @@ impl Tables {
         }
     }
 
-    /// If no table is new, the operator has copied the items of the backup into the old ones.
-    fn may_be_restored(&self, table: &str) -> bool {
-        let is_in_place = self.tables.iter().all(|used| used.is_new != Some(true));
-        self.tables.iter().any(|used| used.table == table && (is_in_place || used.is_new != Some(false)))
-    }
-
-    /// Refuses a consumer that would write twice: others have restored tables, and all of its own are older than the backup.
-    pub(super) fn check_restored(&self, consumer: &str) -> Result<(), Failure> {
-        let own = Vec::from_iter(self.of(consumer));
-        if own.is_empty() || own.iter().any(|table| self.may_be_restored(table)) {
-            return Ok(());
-        }
-        Err(Failure::Failed(text!(
-            "{consumer} has RESTORE_SPAN, but its tables are older than the backup ({}), so a redo would write twice; remove \
-             the span from it, and from Globals; if you have restored its items in place, add --consumer {consumer}",
-            own.join(", ")
-        )))
-    }
-
-    /// Refuses an event that would write twice: it writes a table that is older than the backup, while others are restored.
-    pub(super) fn check_writes(&self, consumer: &str, may_write: impl Fn(&str) -> bool) -> Result<(), Failure> {
-        let Some(old) = self.of(consumer).find(|table| !self.may_be_restored(table) && may_write(table)) else {
-            return Ok(());
+    /// Returns the tables that a redo must not write: those that are older than the backup, and those whose age is unknown.
+    ///
+    /// The forecast does not show every write, so a consumer that has only old tables counts as writing them.
+    pub(super) fn not_restored(&self, consumer: &str, may_write: impl Fn(&str) -> bool) -> (Vec<String>, Vec<String>) {
+        let own = Vec::from_iter(self.tables.iter().filter(|used| used.function == consumer));
+        let has_only_old = own.iter().all(|used| used.is_new == Some(false));
+        let written = |is_new| {
+            let tables = own.iter().filter(|used| used.is_new == is_new && (has_only_old || may_write(&used.table)));
+            tables.map(|used| used.table.clone()).collect()
         };
-        Err(Failure::Failed(text!(
-            "{consumer} writes the table {old}, which is older than the backup, so a redo would write twice; restore that table \
-             too and deploy its new name, or remove the span from {consumer} if it writes no restored table; if you have \
-             restored the items in place, add --consumer {consumer}"
-        )))
+        (written(Some(false)), written(None))
     }
 
     /// Also warns of a table without backups, which a restored table is at first.
@@ -166,7 +156,7 @@ impl Tables {
         let uses_old =
             |function: &&Function| old != new && function.tables.iter().any(|name| name == old || name == source);
         for function in system.functions.iter().filter(uses_old) {
-            let problem = format!("{} still uses the table {old}; deploy it with {new}", function.owner());
+            let problem = text!("{} still uses the table {old}; deploy it with {new}", function.owner());
             if !self.problems.contains(&problem) {
                 self.problems.push(problem);
             }
@@ -239,7 +229,7 @@ mod tests {
             System { functions: vec![function("api", "old"), function("billing", "new")], ..System::default() };
         let mut tables = Tables::default();
         tables.find_users_of_source(&system, &restored(None));
-        assert_eq!(tables.problems, ["api still uses the table old; deploy it with new"]);
+        assert_eq!(tables.problems, ["api still uses the table old; deploy it with new".into()]);
     }
 
     #[test]
@@ -266,13 +256,13 @@ mod tests {
 
     #[test]
     fn a_write_of_a_table_that_was_not_restored_is_refused() {
-        let tables = of_billing([("orders", true), ("ledger", false)]);
-        assert!(tables.check_restored("billing").is_ok());
-        assert!(tables.check_writes("billing", |table| table == "orders").is_ok());
-        let refusal = tables.check_writes("billing", |table| table == "ledger").unwrap_err().to_string();
-        assert!(refusal.contains("writes the table ledger"), "{refusal}");
-        let in_place = of_billing([("orders", false), ("ledger", false)]);
-        assert!(in_place.check_writes("billing", |_| true).is_ok());
+        let mut tables = of_billing([("orders", true), ("ledger", false)]);
+        assert_eq!(tables.not_restored("billing", |table| table == "orders"), (vec![], vec![]));
+        assert_eq!(tables.not_restored("billing", |_| true).0, ["ledger"]);
+        tables.tables[0].is_new = Some(false);
+        assert_eq!(tables.not_restored("billing", |_| false).0, ["orders", "ledger"]);
+        tables.tables[0].is_new = None;
+        assert_eq!(tables.not_restored("billing", |table| table == "orders"), (vec![], vec!["orders".to_owned()]));
     }
 
     #[test]
@@ -281,7 +271,11 @@ mod tests {
 
         let function = Function { name: "mail".into(), tables: ["orders".into()].into(), ..Function::default() };
         let mut tables = of_billing([("orders", true), ("ledger", false)]);
-        tables.find_users_without_span(&System { functions: vec![function], ..System::default() }, Timestamp::MAX);
+        tables.find_users_without_span(
+            &System { functions: vec![function], ..System::default() },
+            Timestamp::MAX,
+            false,
+        );
         let mut report = super::super::Restored { tables, ..Default::default() };
         assert!(report.needs_attention());
         report.tables.gaps[0].is_accepted = true;

@@ -82,7 +82,8 @@ impl Shop {
         order
     }
 
-    /// Deploys the last hour as `RESTORE_SPAN`. It has lost two orders, and the outbox lacks the event of the second.
+    /// Pauses the consumers, and deploys the last hour as `RESTORE_SPAN`. It has lost two orders, and the outbox lacks the
+    /// event of the second.
     pub(crate) fn restore(&self) {
         let lost = [1, 2].map(|number| Order { placed_at: self.started_at - HOUR / 2, ..self.order(number) });
         lost.iter().flat_map(Order::inbox_rows).for_each(|row| self.tables.put("inbox", row));
@@ -96,6 +97,13 @@ impl Shop {
         self.tables.answer(call, answer);
         if let Some(Value::Array(functions)) = answer.output.get_mut("Functions") {
             self.deploy(functions);
+        } else if let Some(Value::Array(mappings)) = answer.output.get_mut("EventSourceMappings") {
+            if self.is_restored.load(Ordering::Relaxed) {
+                mappings
+                    .iter_mut()
+                    .filter(|one| one["UUID"] != "relay")
+                    .for_each(|one| one["State"] = json!("Disabled"));
+            }
         } else if let Some(function) = call.name.strip_suffix("/invocations") {
             self.invocations.fetch_add(1, Ordering::Relaxed);
             answer.output = self.invoke(last_part(function), &call.input);

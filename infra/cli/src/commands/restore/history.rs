@@ -1,0 +1,132 @@
+//! Records each function's spans in its quarantine table, and whether their redo has finished.
+//!
+//! A backup of restored tables lacks whatever their redo had not brought back. Only that restore's span finds these writes, so a
+//! later restore needs it too. The tables of a span are in use from its end until the end of the next one.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use oncebox::restore::Spans;
+
+use crate::aws::Aws;
+use crate::deployment::system::{Function, Setting};
+use crate::failure::Failure;
+use crate::tables::audit;
+
+/// The first word of a recorded action. The spans follow it.
+const BEGUN: &str = "begun";
+const FINISHED: &str = "finished";
+const ABANDONED: &str = "abandoned";
+
+/// The known spans of a function by their ends, each with whether its redo has finished.
+#[derive(Default)]
+struct History(BTreeMap<Timestamp, (Spans, bool)>);
+
+/// The unfinished spans that a function lacks.
+pub(super) struct Lacking<'a> {
+    pub(super) function: &'a Function,
+    pub(super) spans: Vec<Spans>,
+    /// What `RESTORE_SPAN` must become.
+    pub(super) needed: Vec<Spans>,
+}
+
+fn subject(function: &Function) -> String {
+    format!("spans#{}", function.owner())
+}
+
+/// Records the spans with which a function is deployed.
+pub(crate) async fn record_spans(aws: &Aws, function: &Function, is_finished: bool) -> Result<(), Failure> {
+    let spans = function.setting(Setting::RestoreSpan).and_then(|text| text.parse::<Spans>().ok());
+    let Some(spans) = spans else { return Ok(()) };
+    record(aws, function, if is_finished { FINISHED } else { BEGUN }, &spans).await
+}
+
+async fn record(aws: &Aws, function: &Function, state: &str, spans: &Spans) -> Result<(), Failure> {
+    let Some(table) = function.setting(Setting::QuarantineTable) else { return Ok(()) };
+    audit::record_state(aws, table, &subject(function), &format!("{state} {spans}")).await
+}
+
+impl<'a> Lacking<'a> {
+    /// Returns `None` if the function's spans find all that its tables can lack.
+    pub(super) async fn read(aws: &Aws, function: &'a Function, listed: &Spans) -> Result<Option<Self>, Failure> {
+        let Some(table) = function.setting(Setting::QuarantineTable) else { return Ok(None) };
+        let mut history = History::default();
+        for action in audit::find(aws, table, &subject(function)).await? {
+            match action.name.split_once(' ').map(|(state, spans)| (state, spans.parse::<Spans>())) {
+                Some((ABANDONED, Ok(span))) => history.0.retain(|_, (known, _)| *known != span),
+                Some((state, Ok(spans))) => history.add(&spans, state == FINISHED),
+                _ => {}
+            }
+        }
+
+        let needed = history.needed_for(listed);
+        let spans = Vec::from_iter(needed.iter().filter(|span| listed.each().all(|one| one != **span)).cloned());
+        Ok((!spans.is_empty()).then_some(Self { function, spans, needed }))
+    }
+
+    /// Records that the function went back to its old tables, which have the writes of these spans.
+    pub(super) async fn abandon(&self, aws: &Aws) -> Result<(), Failure> {
+        for span in &self.spans {
+            record(aws, self.function, ABANDONED, span).await?;
+        }
+        Ok(())
+    }
+}
+
+impl History {
+    fn add(&mut self, spans: &Spans, is_finished: bool) {
+        let Some((_, latest)) = spans.latest() else { return };
+        // A later restore has a later end. So these were mistakes, which the operator has corrected.
+        self.0.retain(|end, _| *end <= latest);
+        for span in spans.each() {
+            let Some((_, end)) = span.latest() else { continue };
+            let was_finished = self.0.get(&end).is_some_and(|(known, is_finished)| *known == span && *is_finished);
+            self.0.insert(end, (span, is_finished || was_finished));
+        }
+    }
+
+    /// Returns the spans that `listed` must become, the earliest first. It follows each backup to the tables that it was taken of.
+    fn needed_for(mut self, listed: &Spans) -> Vec<Spans> {
+        self.add(listed, false);
+        let (mut needed, mut backup) = (Vec::new(), Timestamp::MAX);
+        for (end, (span, is_finished)) in self.0.into_iter().rev() {
+            let Some((from, _)) = span.latest().filter(|_| end <= backup) else { continue };
+            backup = from;
+            if !is_finished || listed.each().any(|one| one == span) {
+                needed.insert(0, span);
+            }
+        }
+        needed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Reads spans such as `3-5,7-9`, in hours of one day.
+    fn spans(hours: &str) -> Spans {
+        let time = |hour: &str| format!("2027-01-15T{hour:0>2}:00:00Z");
+        let span = |span: &str| Vec::from_iter(span.split('-').map(time)).join("/");
+        Vec::from_iter(hours.split(',').map(span)).join(",").parse().unwrap()
+    }
+
+    #[test]
+    fn a_restore_needs_the_unfinished_spans_of_the_tables_that_it_goes_back_to() {
+        for (recorded, listed, expected) in [
+            (&[("3-5", false)][..], "7-9", "3-5,7-9"),
+            (&[("3-5", false), ("3-5", true), ("3-5", false)], "7-9", "7-9"),
+            (&[("3-5", false)], "4-9", "4-9"),
+            (&[("3-5", false), ("4-8", true)], "6-10", "3-5,6-10"),
+            (&[("3-5", false), ("4-8", true)], "9-10", "9-10"),
+            (&[("3-5", false), ("4-8", false)], "3-5,9-10", "4-8,9-10"),
+            (&[("1-2", false), ("1-2,3-5", false)], "3-5,7-9", "1-2,3-5,7-9"),
+            (&[("1-2", false), ("1-2,3-5", true)], "7-9", "7-9"),
+            (&[("3-6", false), ("3-5", true)], "7-9", "7-9"),
+        ] {
+            let mut history = History::default();
+            recorded.iter().for_each(|(hours, is_finished)| history.add(&spans(hours), *is_finished));
+            assert_eq!(history.needed_for(&spans(listed)), Vec::from_iter(spans(expected).each()), "{recorded:?}");
+        }
+    }
+}
