@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use clap::Args;
 use jiff::Timestamp;
-use oncebox::operations::{Selection, StoredEvent};
+use oncebox::operations::Selection;
 
 use crate::aws::Aws;
 use crate::deployment::system::{DAY_MILLIS, KEEP_EVENTS};
@@ -68,8 +68,8 @@ pub(crate) struct Skip {
 }
 
 impl Skip {
-    pub(crate) fn covers(&self, event: &StoredEvent) -> bool {
-        event.event_type == self.event_type && event.created_at < self.until.as_millisecond()
+    pub(crate) fn covers(&self, event_type: &str, written_at: i64) -> bool {
+        event_type == self.event_type && written_at < self.until.as_millisecond()
     }
 }
 

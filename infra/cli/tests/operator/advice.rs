@@ -26,7 +26,10 @@ fn printed<'a>(told: &'a str, words: &str) -> &'a str {
 async fn pasted_commands_repair_an_entity_with_any_id() {
     for id in ["a b", "it's \"a\"", "a   # b", "a: b", "-a"] {
         let mut account = shop();
-        account.publish("shop", &Event::new("lost", id));
+        let lost = Event::new("lost", id);
+        account.publish("shop", &Event { written_at: lost.written_at - 1, ..Event::new("applied", "o-1") });
+        account.apply(BILLING, "applied", now());
+        account.publish("shop", &lost);
         let aws = account.serve().await;
 
         let trace = aws.paste(printed(&aws.text(&["reconcile"]), "trace"), "");

@@ -200,8 +200,8 @@ async fn a_replay_without_the_flag_holds_back_discarded_and_edited_events() {
     assert!(status == 2 && told.contains("with 5 doubtful, which --missing would leave out"), "{told}");
 
     let (status, replayed) = aws.ask("replay --consumer billing --yes");
-    assert_eq!((status, replayed["conditional"].as_array().unwrap().len()), (1, 3), "{replayed}");
-    let held = [Case::QuarantinedAgain, Case::Discarded, Case::Edited];
+    assert_eq!((status, replayed["conditional"].as_array().unwrap().len()), (1, 4), "{replayed}");
+    let held = [Case::LostInRestore, Case::QuarantinedAgain, Case::Discarded, Case::Edited];
     let is_sent = |case| ![Case::Unpublished, Case::NotRouted, Case::Refused].contains(&case) && !held.contains(&case);
     let expected = TABLE.iter().enumerate().filter(|(_, row)| is_sent(row.0)).map(|(number, _)| format!("e-{number}"));
     assert_eq!(BTreeSet::from_iter(ids(aws.account().sent.clone())), expected.chain(["earlier".into()]).collect());

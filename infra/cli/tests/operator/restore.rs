@@ -153,6 +153,9 @@ async fn a_restore_brings_back_the_writes_names_what_is_lost_and_repeats_nothing
         let (remedy, only_if) = told.split_once("Only if").unwrap();
         assert!(!remedy.contains("--in-place") && only_if.contains("--in-place"), "{told}");
     }
+    let (status, replayed) = tool.json(&["replay", "--consumer", "billing", "--yes"]);
+    assert!(status == 1 && replayed["held_back"][0]["reason"] == "lost_in_restore", "{replayed}");
+    assert!(replayed["conditional"][0]["command"].as_str().unwrap().starts_with("oncebox replay --restore"));
     deploy(&stack, &span);
     set_span("order-projection", &span).await;
     assert_refused(&[], "order-projection uses tables that are older than the backup").await;
@@ -232,6 +235,14 @@ async fn a_restore_brings_back_the_writes_names_what_is_lost_and_repeats_nothing
     assert_eq!(column(&again["to_compare"], "event_id"), [of_both]);
     let trace = tool.json(&["trace", of_both]).1["steps"].to_string();
     assert_eq!(trace.matches("redone after a restore").count(), CONSUMERS.len(), "{trace}");
+
+    // The operator moves the span's end, or goes back to the same backup and forgets the new names.
+    let redone = read_tables(&stack, restored).await;
+    set_span("billing", &format!("{from}/{}", SystemClock.now())).await;
+    let (status, refused) = tool.json(&["replay", "--restore", "--lost", "--accept-losses", "--yes"]);
+    assert!(status == 1 && refused["problems"].to_string().contains("move it back"), "{refused}");
+    assert_eq!(read_tables(&stack, restored).await, redone);
+    set_span("billing", &span).await;
 
     // Copies of all events wait in the queues.
     assert_eq!(tool.json(&["replay", "--yes"]).0, 0);

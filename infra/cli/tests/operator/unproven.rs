@@ -66,12 +66,24 @@ async fn the_replay_under_next_leaves_out_the_events_from_before_a_new_handler()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_event_that_is_left_out_holds_back_no_earlier_one_of_its_entity() {
+    let aws = shop(&[
+        ["a", "o-1", "Placed", "applied"],
+        ["first", "o-2", "Placed", "missing"],
+        ["old", "o-2", "Refunded", "missing"],
+        ["second", "o-3", "Placed", "missing"],
+    ])
+    .await;
+    assert_eq!(ids(aws.repair(&aws.ask("reconcile").1)), ["first", "second"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_that_has_missed_every_event_gets_them_in_order_on_request() {
     let aws = shop(&[["placed", "o-1", "Placed", "missing"], ["paid", "o-1", "Paid", "missing"]]).await;
     assert_eq!(replays(&aws.ask("reconcile --aggregate Order#o-1").1).len(), 1, "one entity shows no earlier events");
 
     let (status, comparison) = aws.ask("reconcile");
-    assert!(status == 1 && replays(&comparison).is_empty(), "{comparison}");
+    assert!(status == 1 && comparison["next"] == json!([]), "a trace would advise their replay: {comparison}");
     assert!(aws.paste(only_if(&comparison, "Paid and Placed"), "--yes").status.success());
     assert_eq!(ids(aws.account().sent.clone()), ["placed", "paid"]);
     assert_eq!(aws.ask("reconcile").0, 0);

@@ -171,9 +171,7 @@ impl<'a> Tally<'a> {
     /// Returns the comparison with its advice, whose replays stay within the user's selection.
     pub(super) async fn finish(mut self, selected: &Events) -> Comparison {
         let (system, scope, mut next) = (self.system, &self.system.scope, Vec::new());
-        if let Some(first) = self.comparison.differences.first() {
-            next.push(Suggest::Trace.of(&first.aggregate, scope).which("shows where the events of an entity stopped"));
-        }
+        let mut to_trace = Vec::from_iter(&self.comparison.differences);
         let of_type = Options::NONE.with_each("type", &selected.event_type);
         next.extend(self.lists.into_iter().map(|list| Text::from(list.options(of_type.clone()))));
         next.extend(self.needs_redo.then(|| Suggest::RestoreDryRun.within(scope).into()));
@@ -191,12 +189,21 @@ impl<'a> Tally<'a> {
                 next.extend(losses.selections(selected).iter().map(|events| missing(events).replay().into()));
                 continue;
             }
+            // A trace reads one entity, so it would advise the replay of these events without the condition.
+            to_trace.retain(|one| {
+                one.consumer != system.label(consumer)
+                    || unproven.iter().all(|skip| !skip.covers(&one.event_type, one.written_at))
+            });
             let all = missing(&losses.period(selected));
             self.comparison.conditional.push(all.without_earlier_event(system.label(consumer), &unproven));
             let rest = losses.without(unproven, selected);
             next.extend(rest.map(|(events, skipped)| missing(&events).skipping(&skipped).replay().into()));
         }
 
+        if let Some(first) = to_trace.first() {
+            let trace = Suggest::Trace.of(&first.aggregate, scope);
+            next.insert(0, trace.which("shows where the events of an entity stopped"));
+        }
         for doubts in &mut self.comparison.doubts {
             doubts.check += &repair::leave_out(&doubts.doubt, doubts.last);
         }

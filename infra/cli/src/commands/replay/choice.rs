@@ -89,6 +89,10 @@ impl<'a> Chooser<'a> {
 
     /// Returns why the event's effect can have happened without an inbox row, unless the operator has decided to send it.
     fn repeats_effect(&self, Judgement { state, was_discarded, was_edited, .. }: &Judgement) -> Option<Reason> {
+        // A delivery would redo the event, without the refusals and the order of `--restore`.
+        if *state == State::LostInRestore && !self.options.missing {
+            return Some(Reason::LostInRestore);
+        }
         // No such decision covers a whole topic.
         let is_named = self.source.only.is_some() && self.options.events.event.is_some();
         if is_named || self.options.missing || !self.can_have_effect(state) {
@@ -187,6 +191,7 @@ impl<'a> Chooser<'a> {
         match judgement.state {
             State::Unpublished | State::NotSent | State::Unsubscribed | State::Ignored | State::Quarantined => false,
             State::Applied | State::LostInRestore | State::FinallyDiscarded => true,
+            State::Missing if !self.options.covers(later) => false,
             State::Discarded | State::Doubtful(_) | State::Unknown | State::Missing => !is_sent,
         }
     }

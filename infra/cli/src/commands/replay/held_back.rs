@@ -10,6 +10,7 @@ use crate::commands::events::{self, Events};
 use crate::commands::overtaking;
 use crate::commands::repair::Conditional;
 use crate::deployment::system::System;
+use crate::shell::Suggest;
 use crate::tables::outbox::id_of;
 use crate::wording::{at_least, count};
 
@@ -24,6 +25,7 @@ pub(super) enum Reason {
     Discarded,
     Edited,
     Moved,
+    LostInRestore,
     Overtaken,
     UnknownOrder,
 }
@@ -60,6 +62,7 @@ impl HeldBack {
                 Reason::Discarded => "that an operator has discarded",
                 Reason::Edited => "that an operator has edited",
                 Reason::Moved => "that another consumer has handled, from which the handler can have moved",
+                Reason::LostInRestore => "that a restore has lost, which needs a redo",
                 Reason::Overtaken => "that could overwrite what later events have written",
                 Reason::UnknownOrder => "whose later events could not be read",
             };
@@ -89,6 +92,10 @@ impl HeldBack {
                 Reason::Moved => {
                     let condition = format!("{who} is catching up, and does not repeat the other consumer's effects");
                     commands.insert(Conditional::new(condition, command(&Replay { moved: true, ..to_consumer })));
+                }
+                Reason::LostInRestore => {
+                    let condition = "you have paused the consumers, and deployed the restored tables";
+                    commands.insert(Conditional::new(condition, Suggest::Restore.within(&system.scope)));
                 }
                 Reason::Overtaken | Reason::UnknownOrder => {
                     commands.insert(overtaking::out_of_order(command(replay)));

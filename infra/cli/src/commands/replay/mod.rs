@@ -202,7 +202,7 @@ pub(crate) async fn run(
 impl Replay {
     /// Returns false for an event that `--skip` leaves out, or that the relay has yet to publish.
     fn covers(&self, event: &StoredEvent) -> bool {
-        event.published_at.is_some() && !self.skip.iter().any(|skip| skip.covers(event))
+        event.published_at.is_some() && !self.skip.iter().any(|skip| skip.covers(&event.event_type, event.created_at))
     }
 }
 

@@ -46,16 +46,36 @@ async fn record(aws: &Aws, function: &Function, state: &str, spans: &Spans) -> R
     audit::record_state(aws, table, &subject(function), &format!("{state} {spans}")).await
 }
 
+/// Returns when a function last began to work with a span that has another end than the `listed` ones. Its tables of that time have
+/// writes which a redo would take for lost.
+pub(super) async fn last_other_restore(aws: &Aws, function: &Function, listed: &Spans) -> Result<Timestamp, Failure> {
+    let end = |spans: &Spans| spans.latest().map(|(_, end)| end);
+    let mut began = BTreeMap::new();
+    for (at, _, spans) in recorded(aws, function).await? {
+        began.entry(end(&spans)).or_insert(at);
+    }
+    began.remove(&end(listed));
+    Ok(began.into_values().max().and_then(|at| Timestamp::from_millisecond(at).ok()).unwrap_or(Timestamp::MIN))
+}
+
+/// Returns the time, the state and the spans of each record, the oldest first.
+async fn recorded(aws: &Aws, function: &Function) -> Result<Vec<(i64, String, Spans)>, Failure> {
+    let Some(table) = function.setting(Setting::QuarantineTable) else { return Ok(Vec::new()) };
+    let parse = |action: audit::Action| {
+        let (state, spans) = action.name.split_once(' ')?;
+        Some((action.at, state.to_owned(), spans.parse().ok()?))
+    };
+    Ok(audit::find(aws, table, &subject(function)).await?.into_iter().filter_map(parse).collect())
+}
+
 impl<'a> Lacking<'a> {
     /// Returns `None` if the function's spans find all that its tables can lack.
     pub(super) async fn read(aws: &Aws, function: &'a Function, listed: &Spans) -> Result<Option<Self>, Failure> {
-        let Some(table) = function.setting(Setting::QuarantineTable) else { return Ok(None) };
         let mut history = History::default();
-        for action in audit::find(aws, table, &subject(function)).await? {
-            match action.name.split_once(' ').map(|(state, spans)| (state, spans.parse::<Spans>())) {
-                Some((ABANDONED, Ok(span))) => history.0.retain(|_, (known, _)| *known != span),
-                Some((state, Ok(spans))) => history.add(&spans, state == FINISHED),
-                _ => {}
+        for (_, state, spans) in recorded(aws, function).await? {
+            match state.as_str() {
+                ABANDONED => history.0.retain(|_, (known, _)| *known != spans),
+                state => history.add(&spans, state == FINISHED),
             }
         }
 

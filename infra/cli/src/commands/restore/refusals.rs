@@ -24,8 +24,10 @@ pub(super) fn check_tables(report: &mut Restored, consumers: &[&str], forecast: 
         let (old, unknown) = report.tables.not_restored(consumer, may_write);
         if !old.is_empty() {
             report.tables.problems.push(text!(
-                "{consumer} uses tables that are older than the backup ({}), so a redo would write twice; deploy it with the \
-                 names of the restored tables, or without RESTORE_SPAN if it writes none, also in Globals",
+                "{consumer} uses tables that are older than the backup or than an earlier redo ({}), so a redo would write \
+                 twice; pause it, and deploy it with the names of the restored tables and a span that ends after that pause; \
+                 if it writes no restored table, remove its RESTORE_SPAN, also from Globals; if you have only moved the end of \
+                 the span after a redo, move it back",
                 old.join(", ")
             ));
         }

@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use oncebox::restore::Spans;
 use serde::Serialize;
 
+use super::history::last_other_restore;
 use super::losses::Gap;
 use crate::aws::Aws;
 use crate::deployment::system::{Function, Setting, System};
@@ -39,7 +40,7 @@ pub(crate) struct UsedTable {
     pub(crate) table: String,
     /// The beginning of the function's span, in epoch milliseconds.
     pub(crate) backup_at: i64,
-    /// Whether it was created after the time of the backup, as a restored table is. `None` if it cannot be read.
+    /// Whether it was created after the backup and after any earlier redo, as a restored table is. `None` if it cannot be read.
     pub(crate) is_new: Option<bool>,
 }
 
@@ -54,12 +55,14 @@ impl Tables {
         let (mut found, mut described) = (Self::default(), BTreeMap::new());
         for (function, spans) in restored {
             let Some((backup, _)) = spans.latest() else { continue };
+            let new_since = backup.max(last_other_restore(aws, function, spans).await?);
             for name in &function.tables {
                 if let Entry::Vacant(place) = described.entry(name) {
                     place.insert(found.describe(aws, name).await);
                 }
                 let table = described.get(name).and_then(Option::as_ref);
-                let is_new = table.and_then(|table| time(table.creation_date_time()?)).map(|created| created > backup);
+                let is_new =
+                    table.and_then(|table| time(table.creation_date_time()?)).map(|created| created > new_since);
                 if let Some(table) = table.filter(|_| is_new == Some(true)) {
                     check_span(function.owner(), table, backup, spans.uncertainty())?;
                     found.find_users_of_source(system, table);
