@@ -199,7 +199,7 @@ compat: $(BUILT) ## check that the newest release's programs and all stored data
 .PHONY: check-upgrade
 check-upgrade: $(BUILT) infra/cdk/node_modules/.package-lock.json ## upgrade the newest release's starter under traffic, roll it back, and update its CDK example: ONLY=starter|cdk
 	$(VENV) emulator
-	cd tests/compat && ../../.local/emulator/bin/python -m unittest --verbose $(addsuffix _test,$(or $(ONLY),starter cdk))
+	cd tests/compat && ../../.local/emulator/bin/python -m unittest --verbose starter_test cdk_test $(ONLY:%=-k %_test)
 
 .PHONY: examples
 examples: examples/typescript/node_modules/.package-lock.json ## compile the TypeScript examples, which needs Node
