@@ -5,7 +5,7 @@
 
 /// What a password's name ends with, whatever comes before.
 const PASSWORDS: [&str; 5] = ["password", "passwd", "passphrase", "passcode", "pwd"];
-/// The same for other secrets.
+/// What the name of any other secret ends with.
 const SECRETS: [&str; 2] = ["secret", "jwt"];
 /// The whole names of secrets whose ends are harmless elsewhere, as in `payment_authorization`.
 const LOGINS: [&str; 2] = ["xauth", "xauthorization"];

@@ -120,7 +120,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_clients_give_up_on_a_socket_that_hangs() {
-        // The system accepts connections to it, and nobody answers.
+        // The system accepts connections to it, but no server reads them.
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let config = aws_config::defaults(aws_config::BehaviorVersion::latest())
             .region("eu-central-1")

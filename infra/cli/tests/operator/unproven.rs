@@ -8,7 +8,7 @@ use crate::support::tool::Run;
 
 const BILLING: &str = "shop-billing";
 
-/// Returns a shop with a FIFO consumer. Each event has an id, an entity, a type and what has become of it, in their order.
+/// Returns a shop with a FIFO consumer. Each event has an id, an entity, a type and its state, in their order.
 async fn shop(events: &[[&str; 4]]) -> Served {
     let mut account = Account::default();
     account.add_outbox("shop");

@@ -29,7 +29,7 @@ impl Checksum {
         Self(self.0.wrapping_add(other.mixed()))
     }
 
-    /// Replaces 0, which stands for "no writes" in the receipts of versions up to 0.1.15.
+    /// Replaces 0, which means "no writes" in the receipts of versions up to 0.1.15.
     pub(crate) fn nonzero(self) -> Self {
         Self(self.0.max(1))
     }
