@@ -47,9 +47,12 @@ class Refusals(unittest.TestCase):
 
     def test_the_replays_under_next_repair_losses_but_run_no_event_from_before_a_new_handler_or_name(self):
         renamed = Shop(self.emulator, "renamed", False)
+        with renamed.losing("charge-order", renamed):
+            late, _ = renamed.emit("late")
         renamed.order("old-name")
         renamed.settle()
         renamed.deploy(replaced(renamed.template, *RENAMED))
+        self.assertEqual(renamed.oncebox("replay", "--consumer", "renamed", "--event", late, "--yes").returncode, 0)
         renamed.order("new-name")
         renamed.settle()
 
@@ -72,7 +75,7 @@ class Refusals(unittest.TestCase):
         self.assertEqual((shop.effects(), shop.oncebox("reconcile").returncode), ([*repaired, "old/1"], 0))
 
         self.reconcile(renamed)
-        self.assertEqual(renamed.effects(), ["old-name", "new-name"])
+        self.assertCountEqual(renamed.effects(), ["late/1", "old-name", "new-name"])
 
     def test_a_newer_value_survives_the_redrive_and_the_replay_of_an_overtaken_event(self):
         shop = Shop(self.emulator, "overtaken", True)

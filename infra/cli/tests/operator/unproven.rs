@@ -1,5 +1,6 @@
 //! `reconcile` does not advise the replay of events that a consumer may never have been meant to get.
 
+use jiff::Timestamp;
 use oncebox_testing::text;
 use serde_json::{Value, json};
 
@@ -23,6 +24,7 @@ async fn shop(events: &[[&str; 4]]) -> Served {
         account.put("shop-outbox", row);
         match *state {
             "applied" => account.apply(BILLING, id, at),
+            "late" => account.apply(BILLING, id, now() - HOUR),
             "stale" => drop(account.verdicts.insert((*id).to_owned(), json!({"verdict": "stale"}))),
             _ => {}
         }
@@ -62,6 +64,24 @@ async fn the_replay_under_next_leaves_out_the_events_from_before_a_new_handler()
         let (status, comparison) = aws.ask("reconcile");
         assert!(status == 1 && replays(&comparison).is_empty(), "{comparison}");
         only_if(&comparison, "Refunded");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_that_has_waited_through_a_deployment_shows_nothing_about_the_time_before_it() {
+    // The hour of the deployment, the state of the second event, and what "Next" sends.
+    for (hour, second, expected) in
+        [(3, "late", &["new"][..]), (3, "applied", &["old", "new"]), (0, "late", &["old", "new"]), (5, "late", &[])]
+    {
+        let aws = shop(&[
+            ["a", "o-1", "Placed", "late"],
+            ["b", "o-2", "Placed", second],
+            ["old", "o-3", "Placed", "missing"],
+            ["new", "o-4", "Placed", "missing"],
+        ])
+        .await;
+        aws.account().deployed_at = Timestamp::from_millisecond(now() - DAY + hour * HOUR - HOUR / 2).ok();
+        assert_eq!(ids(aws.repair(&aws.ask("reconcile").1)), expected, "deployed in hour {hour}, {second}");
     }
 }
 

@@ -1,13 +1,15 @@
 //! The events that a replay must send to a consumer, and those of them that may never have been meant for it.
 //!
-//! A consumer with a new handler or a new name has no inbox row for the earlier events. Only an applied event shows since when it
-//! has handled a type under its present name. A scan has no order, so that time is known only at the end.
+//! A consumer with a new handler or a new name has no inbox row for the earlier events. A scan has no order, so it is known only
+//! at the end since when it has [`Handled`] a type.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use oncebox::operations::StoredEvent;
 
+use super::handled::Handled;
+use crate::aws::Aws;
 use crate::commands::events::{Events, Skip};
 use crate::deployment::connections::Outbox;
 use crate::deployment::system::Function;
@@ -48,14 +50,15 @@ impl<'a> Losses<'a> {
         covering(self.types.values().copied(), selected).unwrap_or_else(|| selected.clone())
     }
 
-    /// Returns the lost events that no applied event of their type precedes. `first_applied` is when that one was written.
-    pub(super) fn unproven(&self, first_applied: impl Fn(&str) -> Option<i64>) -> Vec<Skip> {
-        let skip = |(event_type, &(first, last)): (&String, &(i64, i64))| {
-            let until = first_applied(event_type).unwrap_or(i64::MAX).min(last + 1);
-            let skip = Skip { event_type: event_type.clone(), until: Timestamp::from_millisecond(until).ok()? };
-            (first < until).then_some(skip)
-        };
-        self.types.iter().filter_map(skip).collect()
+    /// Returns the lost events from before the consumer is known to have handled their type.
+    pub(super) async fn unproven(&self, aws: &Aws, handled: &Handled) -> Vec<Skip> {
+        let mut unproven = Vec::new();
+        for (event_type, &(first, last)) in &self.types {
+            let until = handled.since(aws, self.consumer, event_type).await.min(last + 1);
+            let until = Timestamp::from_millisecond(until).ok().filter(|_| first < until);
+            unproven.extend(until.map(|until| Skip { event_type: event_type.clone(), until }));
+        }
+        unproven
     }
 
     /// Returns the period of the other losses, and the unproven events that are in it. A replay for each type would break an

@@ -4,6 +4,7 @@
 //! event its state, and [`tally`] turns the states into the [`comparison`] and its advice.
 
 pub(crate) mod comparison;
+mod handled;
 mod losses;
 mod tally;
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use oncebox::operations::StoredEvent;
 
 use super::comparison::{Comparison, Counts, Difference, Doubts};
+use super::handled::Handled;
 use super::losses::Losses;
 use crate::aws::Aws;
 use crate::commands::events::Events;
@@ -28,8 +29,8 @@ pub(super) struct Tally<'a> {
     losses: BTreeMap<(&'a str, &'a str), Losses<'a>>,
     /// Likewise, the events whose only doubt is that they are older than the queue.
     before_queue: BTreeMap<(&'a str, &'a str), Losses<'a>>,
-    /// By the name of the function and the type: when the earliest applied event was written, in epoch milliseconds.
-    first_applied: BTreeMap<(&'a str, String), i64>,
+    /// By the name of the function.
+    handled: BTreeMap<&'a str, Handled>,
     /// The commands that list what is in quarantine.
     lists: BTreeSet<Command>,
     needs_redo: bool,
@@ -43,19 +44,8 @@ impl<'a> Tally<'a> {
         comparison: Comparison,
         limit: usize,
     ) -> Self {
-        let (losses, before_queue, first_applied, lists) = Default::default();
-        Self {
-            aws,
-            system,
-            connections,
-            comparison,
-            limit,
-            losses,
-            before_queue,
-            first_applied,
-            lists,
-            needs_redo: false,
-        }
+        let (losses, before_queue, handled, lists) = Default::default();
+        Self { aws, system, connections, comparison, limit, losses, before_queue, handled, lists, needs_redo: false }
     }
 
     pub(super) fn add_written(&mut self, events: &[&StoredEvent]) {
@@ -121,8 +111,7 @@ impl<'a> Tally<'a> {
         // An event can be stale although its handler has never seen it.
         let is_stale = answer.as_ref().is_some_and(|answer| answer.verdict == Verdict::Stale);
         if matches!(state, State::Applied | State::LostInRestore) && !is_stale {
-            let first = self.first_applied.entry((&consumer.name, event.event_type.clone())).or_insert(i64::MAX);
-            *first = event.created_at.min(*first);
+            self.handled.entry(&consumer.name).or_default().add(event);
         }
         if state.is_replayed() || *state == State::Unsubscribed {
             let losses = self.losses.entry((&consumer.name, &outbox.table));
@@ -184,8 +173,9 @@ impl<'a> Tally<'a> {
         let has_read_earlier = selected.aggregate.is_none() && selected.event.is_none();
         for losses @ Losses { consumer, outbox, .. } in self.losses.values() {
             let missing = |events: &Events| MissingEvents::new(system, self.connections, consumer, outbox, events);
-            let unproven = losses.unproven(|name| self.first_applied.get(&(&consumer.name, name.to_owned())).copied());
-            if unproven.is_empty() || !has_read_earlier {
+            let handled = self.handled.entry(&consumer.name).or_default();
+            let unproven = if has_read_earlier { losses.unproven(self.aws, handled).await } else { Vec::new() };
+            if unproven.is_empty() {
                 next.extend(losses.selections(selected).iter().map(|events| missing(events).replay().into()));
                 continue;
             }

@@ -27,6 +27,8 @@ pub(crate) struct Function {
     /// The alias or version that gets the messages, if it is not `$LATEST`.
     pub(crate) qualifier: Option<String>,
     pub(crate) timeout: Duration,
+    /// When its code or its settings last changed, in epoch milliseconds.
+    pub(crate) deployed_at: Option<i64>,
     pub(crate) log_group: String,
     /// Whether its `SystemLogLevel` leaves out the lines that Lambda writes for each invocation.
     pub(crate) hides_invocations: bool,
@@ -71,6 +73,7 @@ impl Function {
             timeout: Duration::from_secs(
                 configuration.timeout().and_then(|time| u64::try_from(time).ok()).unwrap_or(3),
             ),
+            deployed_at: configuration.last_modified().and_then(|at| at.parse().ok()).map(Timestamp::as_millisecond),
             log_group: log_group.map_or_else(|| format!("/aws/lambda/{name}"), str::to_owned),
             is_other_language: configuration.runtime().is_some_and(|runtime| !runtime.as_str().starts_with("provided")),
             name,

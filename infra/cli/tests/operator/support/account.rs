@@ -38,6 +38,8 @@ pub(crate) struct Account {
     /// The event types that a function lists as handled. Other functions cannot list theirs.
     pub(crate) handlers: BTreeMap<String, Vec<&'static str>>,
     pub(crate) is_paused: bool,
+    /// When every function was last updated.
+    pub(crate) deployed_at: Option<jiff::Timestamp>,
     /// The ARNs of the queues whose mappings Lambda has disabled.
     pub(crate) disabled: BTreeSet<String>,
     /// The messages in the dead-letter queue that all queues then share.
@@ -275,7 +277,8 @@ impl Account {
     fn answer_lambda(&mut self, call: &Call) -> Option<Value> {
         let function = |(name, settings): (&String, &Value)| {
             let (arn, environment) = (format!("{FUNCTION}:{name}"), json!({"Variables": settings}));
-            json!({"FunctionName": name, "FunctionArn": arn, "Timeout": 30, "Environment": environment})
+            let modified = self.deployed_at.map(|at| at.strftime("%FT%T%.3f+0000").to_string());
+            json!({"FunctionName": name, "FunctionArn": arn, "Timeout": 30, "Environment": environment, "LastModified": modified})
         };
         let state =
             |source: &str| if self.is_paused || self.disabled.contains(source) { "Disabled" } else { "Enabled" };
