@@ -37,7 +37,7 @@ fn of_event(case: &Case, task: Task) -> Vec<&'static str> {
     let mut all = Vec::new();
     for step in steps.iter().filter(|_| call != Some(Call::WithoutThen)) {
         all.extend(of_read(case, step, call).into_iter().filter(|_| case.is_checked));
-        all.extend(of_write(case, steps, step));
+        all.extend(of_write(case, steps, step, call));
     }
     all.into_iter().filter(|(_, is_made)| *is_made).map(|(name, _)| name).collect()
 }
@@ -60,10 +60,11 @@ fn of_read(case: &Case, step: &Step, call: Option<Call>) -> Vec<(&'static str, b
 }
 
 /// Returns the other mistakes, and whether this one of the `steps` makes each.
-fn of_write(case: &Case, steps: &[Step], step: &Step) -> Vec<(&'static str, bool)> {
+fn of_write(case: &Case, steps: &[Step], step: &Step, call: Option<Call>) -> Vec<(&'static str, bool)> {
     let reads = |shape| step.read.is_some_and(|read| read.shape == shape);
     let sees_all = reads(Shape::Map) || reads(Shape::Flat);
-    let is_unguarded = step.read.is_some_and(|read| !read.method.guards() || !case.has_guards);
+    let is_own_read = |read: Read| read.method.guards() && call != Some(Call::WithOuterReads);
+    let is_unguarded = step.read.is_some_and(|read| !is_own_read(read) || !case.has_guards);
 
     let puts_back = step.has(|write| matches!(write, Write::PutBack));
     let puts = step.has(|write| matches!(write, Write::Put(_) | Write::PutRead(_) | Write::Replace(_)));
