@@ -4,6 +4,8 @@
 //! that it takes from with a floor. It can read with any `Reads` or with its outbox, and it can make a call. Its puts are mostly of
 //! structs that lack attributes of their items.
 
+use std::time::Duration;
+
 use fastrand::Rng;
 
 use super::case::{Case, Message};
@@ -14,6 +16,8 @@ use super::row::{Field, TABLES};
 
 /// The checks of so many items fit beside the other actions of any handler.
 const MANY: u64 = 80;
+/// A call needs 4 of the function's 5 seconds to start, so a handler that works longer must do that after it.
+const MAX_WORK_BEFORE_CALL: Duration = Duration::from_millis(700);
 
 /// What a handler does wrong, if it has a step for that.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -97,7 +101,9 @@ impl Draw {
         // Only the `Reads` of `.then` can check a list there.
         let lists = mistake.is_none() && steps.iter().any(|step| step.place == Place::AllLines);
         let outer = if lists { Call::BeforeReads } else { Call::WithOuterReads };
-        self.percent(20).then(|| self.one_of(&[Call::BeforeReads, outer, outer, Call::WithoutThen]))
+        let has_time = steps.iter().map(|step| step.pause).sum::<Duration>() <= MAX_WORK_BEFORE_CALL;
+        let last = if has_time { Call::WithoutThen } else { Call::BeforeReads };
+        self.percent(20).then(|| self.one_of(&[Call::BeforeReads, outer, outer, last]))
     }
 
     /// The writes come last, so that they depend on all reads. The last of them can be of items that were not read.
