@@ -39,6 +39,7 @@ impl Handled {
     }
 }
 
+/// Returns the time from which one applied event shows that the consumer has handled its type.
 async fn counts_from(aws: &Aws, consumer: &Function, written_at: i64, key: Option<&str>) -> i64 {
     let (Some(deployed_at), Some(key)) = (consumer.deployed_at.filter(|&at| at > written_at), key) else {
         return written_at;

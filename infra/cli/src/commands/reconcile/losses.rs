@@ -1,7 +1,7 @@
 //! The events that a replay must send to a consumer, and those of them that may never have been meant for it.
 //!
-//! A consumer with a new handler or a new name has no inbox row for the earlier events. A scan has no order, so it is known only
-//! at the end since when it has [`Handled`] a type.
+//! A consumer with a new handler or a new name has no inbox row for the earlier events. [`Handled`] says from when it has
+//! handled a type. A scan has no order, so that time is known only at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -46,8 +46,8 @@ async fn record(aws: &Aws, function: &Function, state: &str, spans: &Spans) -> R
     audit::record_state(aws, table, &subject(function), &format!("{state} {spans}")).await
 }
 
-/// Returns when a function last began to work with a span that has another end than the `listed` ones. Its tables of that time have
-/// writes which a redo would take for lost.
+/// Returns when the function's latest other restore began, which is one whose span ends at another time than `listed`.
+/// Its tables of that time have writes which a redo would take for lost.
 pub(super) async fn last_other_restore(aws: &Aws, function: &Function, listed: &Spans) -> Result<Timestamp, Failure> {
     let end = |spans: &Spans| spans.latest().map(|(_, end)| end);
     let mut began = BTreeMap::new();
