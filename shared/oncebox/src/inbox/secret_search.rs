@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 use std::collections::HashSet;
+use std::iter::successors;
 
 use percent_encoding::percent_decode_str;
 
@@ -15,7 +16,7 @@ use crate::secrets::{is_password, is_secret};
 const HEADERS: [&str; 4] = ["authorization", "proxy-authorization", "cookie", "set-cookie"];
 /// Parts of the names of an application's own headers for a login, such as `x-session-id`.
 const IN_OWN_HEADERS: [&str; 3] = ["auth", "jwt", "session"];
-/// How often JSON can be packed into a string of other JSON.
+/// How often JSON can be packed into a string of other JSON, or a link into a link.
 const MAX_PACKING: usize = 3;
 
 /// Returns whether a header, a field or a parameter with this name can have a secret.
@@ -38,18 +39,30 @@ fn search(text: &str, packing: usize) -> bool {
     let is_in_parameters = |text: &str| has_secret_parameter(text) || has_link_with_password(text);
     has_secret_field(lenient::fields(text))
         || is_in_parameters(text)
-        // A link can be the parameter of another link.
-        || (text.contains('%') && is_in_parameters(&percent_decode_str(text).decode_utf8_lossy()))
+        || successors(unescaped(text), |text| unescaped(text)).take(MAX_PACKING).any(|text| is_in_parameters(&text))
         || (packing > 0 && lenient::escaped_strings(text).any(|string| search(&string, packing - 1)))
 }
 
-/// Returns the fields of JSON that is part of another text, such as a page or a stream of events.
+/// Returns what looks like a field in a text that is no JSON: `"name": `, `name: "`, `name = ` and `<name>`.
 fn embedded_fields(text: &str) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
     let text = if text.starts_with(['{', '[']) { "" } else { text };
-    text.match_indices("\":").filter_map(|(position, end)| {
-        let name = text.get(..position)?.rsplit_once('"')?.1;
-        Some((name.into(), text.get(position + end.len()..)?.trim_start()))
+    text.match_indices([':', '=', '>']).filter_map(|(position, sign)| {
+        let (before, value) = (text.get(..position)?, text.get(position + sign.len()..)?.trim_start());
+        let name = last_name(before.strip_suffix(['"', '\'', ' ']).unwrap_or(before))?;
+        // Without these signs, a sentence or a label such as `<b>Password:</b>` would count.
+        let is_field = match sign {
+            ":" => before.ends_with(['"', '\'']) || value.starts_with(['"', '\'']),
+            "=" => before.ends_with(' '),
+            _ => before.strip_suffix(name)?.ends_with(['<', ':']) && !value.starts_with('<'),
+        };
+        is_field.then(|| (name.into(), value))
     })
+}
+
+/// Decodes a link that is the parameter of another link, or whose equals signs a template has escaped for HTML.
+fn unescaped(text: &str) -> Option<String> {
+    let plain = text.contains(['%', '&']).then(|| percent_decode_str(text).decode_utf8_lossy())?;
+    Some(plain.replace("&#x3D;", "=").replace("&#61;", "=")).filter(|plain| plain != text)
 }
 
 fn has_secret_field<'a>(mut fields: impl Iterator<Item = (Cow<'a, str>, &'a str)>) -> bool {
@@ -113,10 +126,17 @@ mod tests {
             r#"data: {"token":"a"}"#,
             "<input type='hidden' name='id_token' value='a'>",
             "<input name=id_token value=a>",
+            r#"<script>opener.postMessage({access_token: "a"})</script>"#,
+            "<r><AccessToken>a</AccessToken></r>",
+            "<sts:SessionToken>a</sts:SessionToken>",
+            "aws_secret_access_key = a",
+            r#"<a href="/r?a&#x3D;1&amp;token&#x3D;a">"#,
+            r#"{"u":"/a?n=%2Fb%3Fn%3D%252Fc%253Ftoken%253Da"}"#,
             r#"{"fields":{"X-Amz-Signature":"a"}}"#,
         ] {
             assert!(may_have_secret(text), "{text}");
         }
         assert!(!may_have_secret(r#"data: {"total":5,"token":null} <input name='city'>"#));
+        assert!(!may_have_secret("<b>Password:</b> <Token></Token> A new password: please choose one. 100%"));
     }
 }
