@@ -35,11 +35,11 @@ impl Fingerprint {
     /// Returns `None` if no action writes. Conditions do not count. Only the redo of a handler that emits needs `changed`.
     pub(super) fn of_actions(actions: &[&TransactWriteItem], seen: &Seen, emits: bool) -> Option<Self> {
         // For `saw`, a check counts as a write, as it does in the receipts of earlier releases.
-        let reads_of_writes = actions.iter().copied().filter_map(Address::of).flat_map(|write| seen.of(write));
-        let reads_of_writes = reads_of_writes.filter(|read| read.is_in_receipt);
+        let reads_of_writes =
+            actions.iter().copied().filter_map(Address::of).flat_map(|write| seen.in_receipt_of(write));
         let written = HashSet::from_iter(reads_of_writes.map(|read| &read.id));
         let wrote = actions.iter().filter_map(|action| of_action(action, None)).sum();
-        let before = |action| seen.of(Address::of(action)?).find(|read| read.is_in_receipt)?.item.as_deref();
+        let before = |action| seen.in_receipt_of(Address::of(action)?).next()?.item.as_deref();
         let changes = actions.iter().copied().filter_map(|action| of_action(action, before(action)));
         let changed = if emits && seen.in_receipt().next().is_some() { changes.sum() } else { wrote };
         let has_write = actions.iter().any(|action| action.condition_check.is_none());

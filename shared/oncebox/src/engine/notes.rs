@@ -88,10 +88,8 @@ impl ReceiptNotes {
             }
             notes.items.push(write);
             notes.footprints.push(Footprint::of_write(action));
-            let shows_additions = seen
-                .of(address)
-                .find(|read| read.is_in_receipt)
-                .is_some_and(|read| !read.item.as_deref().is_some_and(has_set));
+            let shows_additions =
+                seen.in_receipt_of(address).next().is_some_and(|read| !read.item.as_deref().is_some_and(has_set));
             if shows_additions && action.delete.is_none() && intent.item.is_some() {
                 notes.updates.push(write);
             }

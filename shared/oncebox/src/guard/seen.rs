@@ -84,6 +84,11 @@ impl Seen {
         self.unchecked.get_or_insert_with(|| (table.to_owned(), cause));
     }
 
+    /// Returns the reads of one item that a receipt covers.
+    pub(crate) fn in_receipt_of(&self, address: Address<'_>) -> impl Iterator<Item = &Sighting> {
+        self.of(address).filter(|sighting| sighting.is_in_receipt)
+    }
+
     /// Returns the reads that a receipt covers.
     pub(crate) fn in_receipt(&self) -> impl Iterator<Item = &Sighting> {
         self.sightings.iter().filter(|sighting| sighting.is_in_receipt)

@@ -173,6 +173,11 @@ fn build_typed(
 }
 
 impl Parts {
+    pub(super) fn is_insert(&self) -> bool {
+        matches!(self.operation, Operation::Put(_))
+            && self.conditions.iter().any(|(_, condition)| matches!(condition, Condition::Missing))
+    }
+
     /// Returns what the write does to an attribute.
     fn written(&self, name: &str) -> Option<Written<'_>> {
         match &self.operation {
@@ -204,7 +209,7 @@ impl Parts {
         let (Operation::Put(item), address) = (&self.operation, self.address(table)) else { return None };
         let conditions = || self.conditions.iter().map(|(_, condition)| condition);
         // An insert overwrites nothing.
-        if conditions().any(|condition| matches!(condition, Condition::Missing)) {
+        if self.is_insert() {
             return None;
         }
         let row = if let Origin::Put(row) = origin { Some(row) } else { None };

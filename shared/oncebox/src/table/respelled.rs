@@ -7,8 +7,8 @@ use std::collections::{HashMap, HashSet};
 use aws_sdk_dynamodb::types::AttributeValue;
 use jiff::Timestamp;
 
-use super::comparison::{Condition, split_at_time};
-use super::write::{Action, Operation, Write};
+use super::comparison::split_at_time;
+use super::write::{Action, Write};
 use crate::guard::{Seen, read_log};
 use crate::mistakes::Mistake;
 use crate::store::item_id::table_name;
@@ -61,9 +61,7 @@ pub(super) fn check_keys(actions: &[Action], seen: &Seen) {
 
 /// An insert asks for a new row, whose key a client can have chosen.
 fn is_insert(action: &Action) -> bool {
-    let Action::Typed(Write { parts: Ok(parts), .. }) = action else { return false };
-    matches!(parts.operation, Operation::Put(_))
-        && parts.conditions.iter().any(|(_, condition)| matches!(condition, Condition::Missing))
+    matches!(action, Action::Typed(Write { parts: Ok(parts), .. }) if parts.is_insert())
 }
 
 /// Returns an id that is the same for all spellings of a key.
