@@ -410,3 +410,42 @@ fn a_time_that_moves_to_another_list_keeps_its_offset() {
     let moves = |row| change_lists::<Timestamp>(row, |from, to| to.append(from));
     assert_eq!(run(&nested(json!({"from": [at], "to": []})), moves), Ok(nested(json!({"from": [], "to": [at]}))));
 }
+
+#[test]
+fn a_new_member_inherits_no_value_that_its_type_hides() {
+    fn stars<S: serde::Serializer>(_: &String, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str("***")
+    }
+    #[derive(Default, Serialize, Deserialize)]
+    enum Role {
+        #[default]
+        Guest,
+        #[serde(other)]
+        Unknown,
+    }
+    #[derive(Default, Serialize, Deserialize)]
+    #[serde(default)]
+    struct User {
+        name: String,
+        mail: String,
+        role: Role,
+        #[serde(skip_deserializing)]
+        credits: u32,
+        #[serde(serialize_with = "stars")]
+        token: String,
+    }
+    let user = |name: &str, mail: &str, more: &Value| {
+        let mut user = json!({"name": name, "mail": mail, "role": "Guest", "credits": 0, "token": "***"});
+        user.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        nested(json!([user]))
+    };
+    let renames = |row| change_lines::<User>(row, |users| users[0].name = "bob".into());
+    let changes_two =
+        |row| change_lines::<User>(row, |users| (users[0].name, users[0].mail) = ("bob".into(), "b".into()));
+    for hidden in [json!({"credits": 70}), json!({"token": "of ann"})] {
+        assert_eq!(run(&user("ann", "a", &hidden), changes_two), Err(ERASES));
+        assert_eq!(run(&user("ann", "a", &hidden), renames), Ok(user("bob", "a", &hidden)));
+    }
+    let newer = json!({"role": "Auditor"});
+    assert_eq!(run(&user("ann", "a", &newer), changes_two), Ok(user("bob", "b", &newer)));
+}

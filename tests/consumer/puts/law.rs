@@ -339,7 +339,7 @@ impl Draw {
                 _ => Step::Entry(["x", "y"][at].to_owned()),
             };
             node = members(node, name).swap_remove(at);
-            *may_stop |= name == "list" && has_unknown(node);
+            *may_stop |= name == "list" && (has_unknown(node) || has_two && has_hidden(node));
             path.push(step);
         }
         let count = members(node, "list").len();
@@ -362,7 +362,15 @@ impl Draw {
             Change::ClearMap => _ = node.insert("map".to_owned(), M(Item::new())),
             Change::Insert(at) => list.insert(at, M(Item::from([("id".to_owned(), text("new"))]))),
             // Beside another change of its list, that can be a replacement.
-            Change::Remove(at) => *may_stop |= has_unknown(list.remove(at).as_m().unwrap()) && has_two,
+            Change::Remove(at) => {
+                let M(member) = list.remove(at) else { panic!("no node") };
+                *may_stop |= has_two && (has_unknown(&member) || has_hidden(&member));
+                // The list was missing, and the two changes cancel each other out.
+                if list.is_empty() && member["id"] == text("new") {
+                    node.remove("list");
+                    return (path, change);
+                }
+            }
             Change::Reverse => list.reverse(),
         }
         if !matches!(change, Change::Field(_) | Change::ClearMap) {
@@ -385,6 +393,12 @@ fn members<'a>(node: &'a mut Item, name: &str) -> Vec<&'a mut Item> {
 fn has_unknown(node: &Item) -> bool {
     let text = format!("{node:?}");
     UNKNOWN.iter().any(|name| text.contains(&format!("{name:?}:")))
+}
+
+/// Returns whether [`Node`] has a field, but does not show its stored value.
+fn has_hidden(node: &Item) -> bool {
+    let text = format!("{node:?}");
+    [r#""credits": N("70")"#, "secret", "about 40"].iter().any(|value| text.contains(value))
 }
 
 /// Returns `false` if the change must be stopped.

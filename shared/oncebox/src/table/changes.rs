@@ -86,7 +86,7 @@ fn merge(table: &str, stored: &Item, read: &Item, put: &Item, reread: fn(&Item) 
     if let Some(field) = unclear {
         Mistake::PutErasesAttribute.report(format_args!(
             "a put to {table} changes or replaces a member of a list, or moves a value, and would erase its {} or give it to \
-             another one, because the type has no such field. Add the field to the member's struct, or keep all others in a \
+             another one, because the type lacks or hides that field. Give the member's struct a plain field, or keep all others in a \
              #[serde(flatten)] map",
             redacted_name(&field)
         ));

@@ -10,9 +10,10 @@ use std::collections::{BTreeSet, HashMap};
 
 use aws_sdk_dynamodb::types::AttributeValue::{self, B, Bool, Bs, L, M, N, Ns, S, Ss};
 
+use super::hidden::Hidden;
 use super::members::{self, Origins, Probe, is_same_content, members_of};
 use super::moves::{Moves, Taken};
-use super::names::{Names, StoredName, with};
+use super::names::{Names, StoredName, of_field};
 use super::value::numeric;
 use crate::store::Item;
 use crate::store::item_id::is_equal;
@@ -26,6 +27,7 @@ pub(super) struct Merge {
     names: Names,
     /// Whether the type writes a field that it has left out, by the field's name and the names beside it.
     written_fields: HashMap<(String, BTreeSet<String>), bool>,
+    hidden: Hidden,
     moves: Moves,
     unclear: Option<String>,
 }
@@ -157,6 +159,9 @@ impl Merge {
                 Some((olds, read)) => {
                     // A member that is stored twice stays so, unless the code has changed it.
                     let count = if olds.len() > 1 && is_same_content(Some(read), Some(new)) { olds.len() } else { 1 };
+                    if let Some(old) = olds.first().filter(|_| may_be_replaced(read, new)) {
+                        self.unclear = self.unclear.take().or_else(|| self.hidden.field(old, read, probe));
+                    }
                     merged.extend(olds.iter().take(count).map(|old| self.value(old, read, new, probe)));
                 }
                 None => {
@@ -172,15 +177,24 @@ impl Merge {
         merged
     }
 
-    /// Notes that a value has left its place, with all that it holds.
+    /// Notes that a value has left its place.
     ///
     /// An equal member of another list counts as the same value. An equal value under another key or field may be a new one.
     fn take(&mut self, stored: &AttributeValue, read: &AttributeValue, is_member: bool, probe: Probe<'_>) {
+        if stored != read && (is_member || stored.is_m()) {
+            let unclear = if is_member { None } else { self.unknown_field(stored, read, probe) };
+            self.moves.note_taken(Taken { stored: stored.clone(), read: read.clone(), unclear });
+        }
+        self.take_members(stored, read, probe);
+    }
+
+    /// Notes that the members of all lists inside a value have left their places.
+    fn take_members(&mut self, stored: &AttributeValue, read: &AttributeValue, probe: Probe<'_>) {
         match (stored, read) {
-            _ if stored == read => return,
+            _ if stored == read => {}
             (M(fields), M(read)) => {
                 for (name, old, read) in read.iter().filter_map(|(name, read)| Some((name, fields.get(name)?, read))) {
-                    self.take(old, read, false, &of_field(fields, name, name, probe));
+                    self.take_members(old, read, &of_field(fields, name, name, probe));
                 }
             }
             (L(members), L(read)) => {
@@ -189,13 +203,9 @@ impl Merge {
                 for (old, read) in origins.iter().zip(read).filter_map(|(olds, read)| Some((olds.first()?, read))) {
                     self.take(old, read, true, probe);
                 }
-                return;
             }
-            _ if is_member => {}
-            _ => return,
+            _ => {}
         }
-        let unclear = if is_member { None } else { self.unknown_field(stored, read, probe) };
-        self.moves.note_taken(Taken { stored: stored.clone(), read: read.clone(), unclear });
     }
 
     /// Returns the stored form of a value that the code has taken from another place.
@@ -275,17 +285,11 @@ impl Merge {
     }
 }
 
-/// Returns the probe for the field of a map that is stored in `place`, and that the type writes as `name`.
-fn of_field<'a>(
-    map: &'a Item,
-    place: &'a str,
-    name: &'a str,
-    probe: Probe<'a>,
-) -> impl Fn(AttributeValue) -> Option<AttributeValue> {
-    move |value| match probe(with(map, [(place, value)]))? {
-        M(mut read) => read.remove(name),
-        _ => None,
-    }
+/// Returns whether several fields of a member have changed. A change of one field is an edit.
+fn may_be_replaced(read: &AttributeValue, new: &AttributeValue) -> bool {
+    let (M(read), M(new)) = (read, new) else { return false };
+    let names = read.keys().chain(new.keys().filter(|name| !read.contains_key(*name)));
+    names.filter(|name| !is_same_content(read.get(*name), new.get(*name))).nth(1).is_some()
 }
 
 /// Returns the probe for a member of a list.

@@ -12,6 +12,7 @@ mod exact;
 mod expression;
 mod filtered;
 mod fold;
+mod hidden;
 mod intent;
 mod key;
 mod key_range;

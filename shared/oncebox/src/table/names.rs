@@ -47,8 +47,21 @@ impl Names {
     }
 }
 
+/// Returns the probe for the field of a map that is stored in `place`, and that the type writes as `name`.
+pub(super) fn of_field<'a>(
+    map: &'a Item,
+    place: &'a str,
+    name: &'a str,
+    probe: Probe<'a>,
+) -> impl Fn(AttributeValue) -> Option<AttributeValue> {
+    move |value| match probe(with(map, [(place, value)]))? {
+        M(mut read) => read.remove(name),
+        _ => None,
+    }
+}
+
 /// Returns a map with other values for some names.
-pub(super) fn with<'a>(map: &Item, values: impl IntoIterator<Item = (&'a str, AttributeValue)>) -> AttributeValue {
+fn with<'a>(map: &Item, values: impl IntoIterator<Item = (&'a str, AttributeValue)>) -> AttributeValue {
     let mut changed: Item = values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     // A replaced value is not cloned, because it can be a large map whose entries are probed one by one.
     for (name, value) in map {
