@@ -308,3 +308,27 @@ fn a_closure_cannot_write_with_an_sdk_client_but_a_committed_request_gets_its_re
         assert_eq!((run.mistakes(), run.kit().provider("AWS").requests().len()), (vec!["write-in-handler"], 0));
     });
 }
+
+#[test]
+fn concurrent_requests_renew_one_session_if_its_read_is_in_the_closure() {
+    async fn login(State(outbox): State<Outbox>, request: Request, next: Next) -> Result<Response, ApiError> {
+        let renew = async |reads: Reads| {
+            let session: Account = reads.get_item(&accounts(), "session").await?.unwrap_or_default();
+            let renewal = accounts().item("session").set("cents", session.cents + 1);
+            Ok::<_, ApiError>((Transaction::new().apply(renewal).safe_to_repeat(), ()))
+        };
+        outbox.run(renew).await?;
+        Ok(next.run(request).await)
+    }
+    async fn deposit(commit: Commit) -> Response {
+        commit.run(async |_| Ok((add("a", 1), ()))).await
+    }
+    fn bank(env: &Env) -> impl Function {
+        env.router("bank", Router::new().route("/orders", post(deposit)).layer(from_fn_with_state(env.outbox(), login)))
+    }
+    given().strict().system().run(|run| {
+        let responses = run.race(bank, [order("k"), order("other")]);
+        assert!(responses.iter().all(|response| response.status() == 200), "{responses:?}");
+        assert_eq!(run.item("accounts", "a")["cents"], 102);
+    });
+}
