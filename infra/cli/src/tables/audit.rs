@@ -3,6 +3,8 @@
 //! The rows have the partition key `audit#{subject}` and no owner, so lists do not contain them. The subject is the partition
 //! key of a message in quarantine, the name of a consumer, `replay#{outbox table}`, `spans#{function}`, or `entity#{id}`.
 
+use std::collections::HashSet;
+
 use aws_sdk_dynamodb::types::{AttributeValue, Put};
 use oncebox::dynamodb::{Item, WriteError};
 use oncebox::operations::{Entry, PendingCallError, QuarantineError, RedriveError};
@@ -195,7 +197,19 @@ pub(crate) async fn find(aws: &Aws, table: &str, subject: &str) -> Result<Vec<Ac
     while let Some(rows) = reader.next().await.map_err(Failure::of(format!("read the quarantine {table}")))? {
         actions.extend(rows.iter().filter_map(read));
     }
-    Ok(actions)
+    Ok(without_failed_discards(actions))
+}
+
+/// A discard is recorded first, and can fail without a mark. A later action on the same failure proves that its message has stayed.
+fn without_failed_discards(mut actions: Vec<Action>) -> Vec<Action> {
+    let mut later_failures = HashSet::new();
+    actions.reverse();
+    actions.retain(|action| {
+        let is_last = action.cause.as_ref().is_none_or(|cause| later_failures.insert(cause.failed_at));
+        is_last || action.name != DISCARD
+    });
+    actions.reverse();
+    actions
 }
 
 /// Returns the owner and the event's key, if a row records an action on a message. Other subjects give no consumer's name.
@@ -218,4 +232,28 @@ pub(crate) fn read(row: &Item) -> Option<Action> {
         user: text("user")?,
         name: text("action")?,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_discard_does_not_count_if_its_message_was_repaired_afterwards() {
+        let kept = |all: &[(&str, i64)]| {
+            let action = |&(name, failed_at): &(&str, i64)| Action {
+                at: 0,
+                user: String::new(),
+                name: name.to_owned(),
+                cause: Some(Cause { failed_at, error: String::new() }),
+                is_unconfirmed: false,
+            };
+            Vec::from_iter(without_failed_discards(all.iter().map(action).collect()).into_iter().map(|one| one.name))
+        };
+        assert_eq!(kept(&[(DISCARD, 1), (REDRIVE, 1)]), [REDRIVE]);
+        assert_eq!(kept(&[(DISCARD, 1), (DISCARD, 1)]), [DISCARD]);
+        // That is another copy of the event.
+        assert_eq!(kept(&[(DISCARD, 1), (REDRIVE, 2)]), [DISCARD, REDRIVE]);
+        assert_eq!(kept(&[(REDRIVE, 1), (DISCARD, 1)]), [REDRIVE, DISCARD]);
+    }
 }
