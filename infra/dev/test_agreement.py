@@ -60,7 +60,7 @@ class Agreement(unittest.TestCase):
             self.assertEqual(remedies(*consumers), [], consumers)
 
     def test_a_handler_whose_type_another_consumer_applies_is_first_to_be_removed(self):
-        for other, start in (("Paid", "^billing already applies it, so remove this handler"), ("Placed", "^add it")):
+        for other, start in (("Paid", "^if billing does the same work, remove this handler"), ("Placed", "^add it")):
             [remedy] = remedies(consumer("audit", "Paid", [{"prefix": "X"}]), consumer("billing", other))
             self.assertRegex(remedy, start)
 

@@ -154,10 +154,7 @@ impl<'a> Receiver<'a> {
             // One program can run under two names. Both would then apply the event.
             let other = all.iter().find(|other| other.handles(name) && !other.sources(name).is_empty());
             let removal = other.map_or_else(String::new, |other| {
-                format!(
-                    "{} already applies it, so remove this handler, or else, if both must apply it, ",
-                    other.consumer.owner()
-                )
+                format!("if {} does the same work, remove this handler; otherwise ", other.consumer.owner())
             });
             warnings.report(
                 "handler-without-subscription",
@@ -309,7 +306,7 @@ mod tests {
 
     #[test]
     fn a_handler_whose_type_another_consumer_applies_is_first_to_be_removed() {
-        for (other, start) in [("Paid", "billing already applies it, so remove this handler"), ("Placed", "add Paid")] {
+        for (other, start) in [("Paid", "if billing does the same work, remove this handler"), ("Placed", "add Paid")] {
             let found = fixes([
                 (handling("Paid"), "shop", json!({"event_type": [{"prefix": "X"}]})),
                 (handling(other), "shop", Value::Null),

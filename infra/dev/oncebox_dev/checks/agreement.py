@@ -113,7 +113,7 @@ def compare(consumer: Receiver, consumers: Sequence[Receiver] = ()) -> Iterator[
     for name in sorted(name for name in handlers if consumer.knows_senders and not consumer.sources(name)):
         # One program can run under two names. Both would then apply the event.
         other = next((each.name for each in consumers if name in each.handlers and each.sources(name)), None)
-        removal = f"{other} already applies it, so remove this handler, or else, if both must apply it, " if other else ""
+        removal = f"if {other} does the same work, remove this handler; otherwise " if other else ""
         yield f"has a handler for {name}, but no subscription delivers this type; {removal}add it to the filter: {TYPE_SETTINGS}"
     for name in sorted(listed - known):
         yield f"subscribes to {name}, but has no handler for this type, only for {', '.join(sorted(handlers))}"
