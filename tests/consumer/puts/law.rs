@@ -441,6 +441,12 @@ fn apply(root: &mut Node, (path, change): &(Vec<Step>, Change)) {
 /// Removes what the law allows to differ: the order of a set, the name of an alias, and defaults that were missing.
 fn normalise(found: &mut Item, expected: &mut Item) {
     let is_new = expected.get("id") == Some(&text("new"));
+    // A member that replaces another can get its kinds and its missing fields, but none of its data.
+    if is_new && !has_unknown(found) && !has_hidden(found) {
+        let read: Node = oncebox::dynamodb::from_item(found).unwrap();
+        let read = to_item(&read).unwrap();
+        found.retain(|name, _| expected.contains_key(name) || read.get(name) != DEFAULTS.get(name));
+    }
     for node in [&mut *found, &mut *expected] {
         rename_alias(node);
         node.iter_mut().for_each(|(name, value)| sort(value, name == "hashed"));
