@@ -47,7 +47,6 @@ async fn hold(event: Message<SeatsReserved>, reads: Reads, table: Table) -> Resu
     }
     let held = table.item(&event.id).set("status", "held").set("ends_at", ends_at);
     // A name has one timer for each entity, so this moves an earlier one.
-    // Never schedule an unchanged time: a timer that has fired would fire again.
     Ok(Effects::new()
         .apply(held)
         .schedule("unpaid", ends_at, HoldEnded { id: event.id.clone(), ends_at }))
@@ -64,7 +63,8 @@ async fn pay(event: Message<PaymentReceived>, reads: Reads, table: Table) -> Res
 
 async fn expire(event: Message<HoldEnded>, reads: Reads, table: Table) -> Result<Effects, HandlerError> {
     // A timer can fire just before it is cancelled or moved.
-    // It can also be hours late, so a reminder must test that its occasion is after `event.now()`.
+    // It can be hours late, so a reminder must test that its occasion is after `event.now()`.
+    // A reminder also stores `reminded_for`, the occasion's time, and skips an equal one.
     let found: Option<Reservation> = reads.get_item(&table, &event.id).await?;
     if found.is_none_or(|found| found.status != "held" || found.ends_at != Some(event.ends_at)) {
         return Ok(Effects::new());

@@ -266,7 +266,7 @@ impl WriteError {
     /// Returns the error of a commit that depends on an item which it cannot read again, and which has changed.
     pub(crate) fn read_too_early(table: &str) -> Self {
         Self::conflict(format!(
-            "an item of table {table:?} has changed since it was read before the commit; read it inside the closure of \
+            "an item of table {table:?} has changed since it was read before the commit; move that read into the closure of \
              the commit.run or outbox.run that writes it"
         ))
     }
