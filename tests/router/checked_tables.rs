@@ -129,7 +129,7 @@ fn an_unchecked_read_of_a_request_guards_only_a_write_of_its_item_and_the_log_na
     let api = api(post(route(true))).before_commit(renew).when_requested(order("k")).then_status(503);
     api.when_requested(order("k")).then_status(200).then_has("sessions", "ann", json!({"n": 6}));
     let log = capture.text();
-    assert!(log.contains(r#"table \"sessions\" has changed since"#) && log.contains("inside the closure"), "{log}");
+    assert!(log.contains(r#"table \"sessions\" has changed since"#) && log.contains("move that read"), "{log}");
     assert!(!log.contains("\"ann"), "{log}");
 }
 
