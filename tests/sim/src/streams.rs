@@ -48,13 +48,16 @@ pub(crate) async fn relay(world: Arc<World>) {
         }
     };
     let mut relays = [(0..SHARDS).map(start(false)).collect::<Vec<_>>(), (0..SHARDS).map(start(true)).collect()];
-    let mut read = 0;
+    let (mut read, mut unapplied) = (0, Vec::new());
     loop {
         world.outbox_written.notified().await;
         pause(50..300).await;
         let records = world.tables.stream_after("outbox", read);
         read += records.len();
-        let mut records: Vec<_> = records.into_iter().filter(|record| record.change == Change::Insert).collect();
+        unapplied.extend(records.into_iter().filter(|record| record.change == Change::Insert));
+        // A row enters the stream when it is applied. Its transaction then wakes this loop again.
+        let mut records =
+            Vec::from_iter(unapplied.extract_if(.., |record| world.unapplied_item("outbox", &record.keys).is_none()));
         for next in 1..records.len() {
             // DynamoDB can write the records of a transaction in any order.
             let (first, second) = (&records[next - 1], &records[next]);
