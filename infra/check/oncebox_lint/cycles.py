@@ -65,7 +65,9 @@ def _cycles(text: str) -> list[list[Wait]]:
     """Returns short cycles without a common member. The conditions of a cycle can all hold in one deployment."""
     template = json.loads(text)
     cfn = Template(None, {"Conditions": template["Conditions"], "Resources": expanded_resources(template)})
-    graph = cfn.graph.graph if cfn.graph else networkx.MultiDiGraph()
+    # cfn-lint's graph is one of networkx only before version 1.65.
+    graph = networkx.MultiDiGraph()
+    graph.add_edges_from(cfn.graph.graph.edges(data=True) if cfn.graph else [])
     found: list[list[Wait]] = []
     for members in sorted(networkx.strongly_connected_components(graph), key=min):
         edges = [Wait(*each) for each in graph.edges(sorted(members), data="source_paths") if each[1] in members]
