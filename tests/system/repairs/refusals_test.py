@@ -7,7 +7,7 @@ import uuid
 from bootstrap import LOCAL
 from oncebox_dev.emulator import Emulator
 
-from system.helpers.services import build, denials, replaced
+from system.helpers.services import build, denials, of_consumer, replaced
 from system.repairs.helpers.decisions import REFUSES_REFUNDS, TAKES_REFUNDS, ShopWithDecisions
 from system.repairs.helpers.payment_provider import PaymentProvider
 from system.repairs.helpers.shop import BLOCKED, Shop
@@ -56,7 +56,7 @@ class Refusals(unittest.TestCase):
         renamed.order("new-name")
         renamed.settle()
 
-        shop = Shop(self.emulator, "new-handler", True, *MOVABLE)
+        shop = Shop(self.emulator, "new-handler", True, *MOVABLE, of_consumer("EventTypes: OrderPlaced"))
         shop.order("applied")
         with shop.losing("charge-order", shop):
             shop.emit("lost")
