@@ -65,7 +65,7 @@ def _cycles(text: str) -> list[list[Wait]]:
     """Returns short cycles without a common member. The conditions of a cycle can all hold in one deployment."""
     template = json.loads(text)
     cfn = Template(None, {"Conditions": template["Conditions"], "Resources": expanded_resources(template)})
-    # cfn-lint's graph is one of networkx only before version 1.65.
+    # From version 1.65 on, cfn-lint has its own graph class, which networkx cannot search.
     graph = networkx.MultiDiGraph()
     graph.add_edges_from(cfn.graph.graph.edges(data=True) if cfn.graph else [])
     found: list[list[Wait]] = []

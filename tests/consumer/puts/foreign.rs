@@ -45,16 +45,13 @@ fn an_untouched_value_keeps_its_spelling_and_what_its_type_cannot_read() {
 
 #[test]
 fn a_field_that_the_type_skips_or_masks_stays_even_if_the_code_changes_it() {
-    fn stars<S: serde::Serializer>(_: &String, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str("***")
-    }
     #[derive(Serialize, Deserialize)]
     struct User {
         id: String,
         n: u8,
         #[serde(skip_serializing)]
         hash: String,
-        #[serde(serialize_with = "stars")]
+        #[serde(serialize_with = "super::stars")]
         pin: String,
         #[serde(skip_deserializing)]
         credits: u32,
@@ -413,9 +410,6 @@ fn a_time_that_moves_to_another_list_keeps_its_offset() {
 
 #[test]
 fn a_new_member_inherits_no_value_that_its_type_hides() {
-    fn stars<S: serde::Serializer>(_: &String, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str("***")
-    }
     #[derive(Default, Serialize, Deserialize)]
     enum Role {
         #[default]
@@ -431,7 +425,7 @@ fn a_new_member_inherits_no_value_that_its_type_hides() {
         role: Role,
         #[serde(skip_deserializing)]
         credits: u32,
-        #[serde(serialize_with = "stars")]
+        #[serde(serialize_with = "super::stars")]
         token: String,
     }
     let user = |name: &str, mail: &str, more: &Value| {

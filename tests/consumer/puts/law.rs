@@ -40,7 +40,7 @@ struct Node {
     hidden: String,
     #[serde(skip_deserializing)]
     credits: u32,
-    #[serde(serialize_with = "stars")]
+    #[serde(serialize_with = "super::stars")]
     masked: String,
     converted: Cents,
     flat: Flat,
@@ -64,10 +64,6 @@ struct Node {
     double: f64,
     time: Option<Timestamp>,
     any: Value,
-}
-
-fn stars<S: serde::Serializer>(_: &String, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_str("***")
 }
 
 #[derive(Default, Clone, Serialize, Deserialize)]

@@ -35,6 +35,10 @@ struct With<T> {
     field: T,
 }
 
+fn stars<S: serde::Serializer>(_: &String, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str("***")
+}
+
 fn items() -> Table {
     Table::new("items", ["id"])
 }

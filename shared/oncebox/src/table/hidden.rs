@@ -33,8 +33,8 @@ impl Hidden {
 
 fn hides(stored: &AttributeValue, read: &AttributeValue, probe: Probe<'_>) -> bool {
     let reads_the_same = |value| probe(value).as_ref() == Some(read);
-    // Only a type that ignores the field takes both of these. An enum with `#[serde(other)]` takes the first, and a string neither.
-    // Such a variant is no hidden value, because a new member would have a known one.
+    // A skipped field accepts both of these values, and a masked string accepts neither.
+    // An enum with `#[serde(other)]` accepts only the first. It hides nothing, because a new member gets a known variant.
     match [M([("?".to_owned(), Null(true))].into()), Bool(true)].map(reads_the_same) {
         [true, is_ignored] => is_ignored,
         [false, _] => stored.is_s() && reads_the_same(S("?".to_owned())),
