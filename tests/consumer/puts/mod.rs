@@ -1,5 +1,6 @@
 //! A put of the type that was read writes only its changes. A write that would erase what its code has not seen is stopped.
 
+mod converted;
 mod foreign;
 mod growth;
 mod keys;

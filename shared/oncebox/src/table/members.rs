@@ -7,6 +7,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use aws_sdk_dynamodb::types::AttributeValue::{self, B, Bool, Bs, L, M, N, Ns, S, Ss};
 
+use crate::store::Item;
+
 /// Returns what the type would write in one place of the item, if another value were stored there. It parses the whole item.
 pub(super) type Probe<'a> = &'a dyn Fn(AttributeValue) -> Option<AttributeValue>;
 
@@ -19,10 +21,11 @@ pub(super) struct Origins<'a> {
 }
 
 impl<'a> Origins<'a> {
-    /// Unless it `asks` the type, it takes members that differ to be in their stored order. That is wrong only for a set.
+    /// Unless it `asks` the type, it takes members that differ to be in their stored order. That is wrong only for a set. `probe` is
+    /// that of the list.
     pub(super) fn find(stored: &'a [AttributeValue], read: &[AttributeValue], asks: bool, probe: Probe<'_>) -> Self {
-        if asks || stored.len() != read.len() {
-            let asked = Self::ask(stored, read, probe);
+        if stored.len() != read.len() || asks && !keeps_order(stored, read, probe) {
+            let asked = Self::ask(stored, read, &of_member(probe));
             // A tuple cannot read one member alone.
             if stored.len() != read.len() || asked.unread.is_empty() {
                 return asked;
@@ -49,6 +52,21 @@ impl<'a> Origins<'a> {
             }
         }
         origins
+    }
+}
+
+/// Returns whether a type reads a list in its stored order, and with its repetitions.
+fn keeps_order(stored: &[AttributeValue], read: &[AttributeValue], probe: Probe<'_>) -> bool {
+    let ends = |list: &[AttributeValue]| Some([list.last()?, list.first()?, list.first()?].map(Clone::clone));
+    let (Some(stored), Some(read)) = (ends(stored), ends(read)) else { return true };
+    matches!(probe(L(stored.into())), Some(L(found)) if found.iter().map(content).eq(read.iter().map(content)))
+}
+
+/// Returns the probe for a member of a list.
+pub(super) fn of_member(probe: Probe<'_>) -> impl Fn(AttributeValue) -> Option<AttributeValue> {
+    move |member| match &*members_of(&probe(L(vec![member]))?)? {
+        [read] => Some(read.clone()),
+        _ => None,
     }
 }
 
@@ -145,6 +163,11 @@ fn for_each_leaf(value: &AttributeValue, path: u64, visit: &mut impl FnMut(u64))
         L(members) => members.iter().for_each(|member| for_each_leaf(member, hash(path), visit)),
         _ => visit(hash((path, content(value)))),
     }
+}
+
+/// Returns the hash of the names of a struct's fields.
+pub(super) fn names_of(fields: &Item) -> u64 {
+    fields.keys().map(hash).fold(0, u64::wrapping_add)
 }
 
 pub(super) fn content(value: &AttributeValue) -> u64 {

@@ -11,7 +11,7 @@ use std::collections::{BTreeSet, HashMap};
 use aws_sdk_dynamodb::types::AttributeValue::{self, B, Bool, Bs, L, M, N, Ns, S, Ss};
 
 use super::hidden::Hidden;
-use super::members::{self, Origins, Probe, is_same_content, members_of};
+use super::members::{self, Origins, Probe, is_same_content, members_of, of_member};
 use super::moves::{Moves, Taken};
 use super::names::{Names, StoredName, of_field};
 use super::value::numeric;
@@ -23,7 +23,6 @@ use crate::store::item_id::is_equal;
 pub(super) struct Merge {
     /// Whether the type is asked what it makes of each member of a list, which takes a parse for each.
     asks_members: bool,
-    drops_kinds: bool,
     names: Names,
     /// Whether the type writes a field that it has left out, by the field's name and the names beside it.
     written_fields: HashMap<(String, BTreeSet<String>), bool>,
@@ -33,30 +32,33 @@ pub(super) struct Merge {
 }
 
 pub(super) struct Merged {
-    pub(super) item: Item,
+    pub(super) item: AttributeValue,
     /// A field that the type lacks, in a value that the code has edited, moved or replaced. The item may no longer have it.
     pub(super) unclear: Option<String>,
 }
 
 impl Merge {
-    pub(super) fn asking_members(self) -> Self {
-        Self { asks_members: true, ..self }
+    pub(super) fn asking_members() -> Self {
+        Self { asks_members: true, ..Self::default() }
     }
 
-    /// Writes a changed set, number or byte string as the type does.
-    pub(super) fn without_kinds(self) -> Self {
-        Self { drops_kinds: true, ..self }
-    }
-
-    pub(super) fn item(mut self, stored: &Item, read: &Item, new: &Item, reread: fn(&Item) -> Option<Item>) -> Merged {
-        let probe: Probe<'_> = &|item| reread(item.as_m().ok()?).map(M);
+    pub(super) fn item(
+        mut self,
+        stored: &AttributeValue,
+        read: &AttributeValue,
+        new: &AttributeValue,
+        probe: Probe<'_>,
+    ) -> Merged {
+        let (M(stored), M(read), M(new)) = (stored, read, new) else {
+            return Merged { item: new.clone(), unclear: None };
+        };
         let mut item = self.fields(stored, read, new, probe);
         if self.moves.begin_second_pass() {
             self.unclear = None;
             item = self.fields(stored, read, new, probe);
             self.unclear = self.unclear.or_else(|| self.moves.field_of_edited());
         }
-        Merged { item, unclear: self.unclear }
+        Merged { item: M(item), unclear: self.unclear }
     }
 
     fn value(
@@ -77,11 +79,11 @@ impl Merge {
         }
         let [Some(of_stored), Some(of_read), Some(of_new)] = [stored, read, new].map(members_of) else {
             self.take(stored, read, false, probe);
-            return self.in_stored_kind(stored, read, new).unwrap_or_else(|| self.new_value(new));
+            return in_stored_kind(stored, read, new).unwrap_or_else(|| self.new_value(new));
         };
         let members = self.members(&of_stored, &of_read, &of_new, probe);
         // Serde has no sets, so a type writes one as a list unless its field is marked.
-        let kind = if new.is_l() && read.is_l() && !self.drops_kinds { stored } else { new };
+        let kind = if new.is_l() && read.is_l() { stored } else { new };
         as_set(kind, &members).unwrap_or(L(members))
     }
 
@@ -118,8 +120,8 @@ impl Merge {
         new: &[AttributeValue],
         probe: Probe<'_>,
     ) -> Vec<AttributeValue> {
-        let probe = &of_member(probe);
         let Origins { of_read, unread } = Origins::find(stored, read, self.asks_members, probe);
+        let probe = &of_member(probe);
         let origin = |at: usize| Some((*of_read.get(at)?.first()?, read.get(at)?));
 
         let mut places = members::pair(read, new);
@@ -166,7 +168,7 @@ impl Merge {
                 }
                 None => {
                     self.moves.note_added(new);
-                    let in_kind = origin(0).and_then(|(old, read)| self.in_stored_kind(old, read, new));
+                    let in_kind = origin(0).and_then(|(old, read)| in_stored_kind(old, read, new));
                     merged.push(in_kind.unwrap_or_else(|| self.new_value(new)));
                 }
             }
@@ -198,8 +200,8 @@ impl Merge {
                 }
             }
             (L(members), L(read)) => {
-                let probe = &of_member(probe);
                 let origins = Origins::find(members, read, self.asks_members, probe).of_read;
+                let probe = &of_member(probe);
                 for (old, read) in origins.iter().zip(read).filter_map(|(olds, read)| Some((olds.first()?, read))) {
                     self.take(old, read, true, probe);
                 }
@@ -227,25 +229,6 @@ impl Merge {
         }
     }
 
-    /// Gives a value the stored kind that its type has turned into another one.
-    fn in_stored_kind(
-        &self,
-        stored: &AttributeValue,
-        read: &AttributeValue,
-        new: &AttributeValue,
-    ) -> Option<AttributeValue> {
-        match (stored, read, new) {
-            _ if self.drops_kinds => None,
-            // DynamoDB would drop a leading zero, which JSON's numbers cannot have.
-            (N(_), S(_), S(text)) => text.parse::<serde_json::Number>().ok().and(numeric(new)).map(|_| N(text.clone())),
-            (B(_), L(_), L(bytes)) => {
-                let bytes: Option<Vec<u8>> = bytes.iter().map(|byte| byte.as_n().ok()?.parse().ok()).collect();
-                bytes.map(|bytes| B(bytes.into()))
-            }
-            _ => None,
-        }
-    }
-
     /// Returns the name of a field with data that a stored value has, and its type lacks.
     fn unknown_field(&mut self, stored: &AttributeValue, read: &AttributeValue, probe: Probe<'_>) -> Option<String> {
         match (stored, read) {
@@ -264,8 +247,8 @@ impl Merge {
                 unknown.min()
             }
             (L(stored), L(read)) => {
-                let probe = &of_member(probe);
                 let origins = Origins::find(stored, read, self.asks_members, probe).of_read;
+                let probe = &of_member(probe);
                 origins.iter().zip(read).find_map(|(olds, read)| self.unknown_field(olds.first()?, read, probe))
             }
             _ => None,
@@ -292,10 +275,15 @@ fn may_be_replaced(read: &AttributeValue, new: &AttributeValue) -> bool {
     names.filter(|name| !is_same_content(read.get(*name), new.get(*name))).nth(1).is_some()
 }
 
-/// Returns the probe for a member of a list.
-fn of_member(probe: Probe<'_>) -> impl Fn(AttributeValue) -> Option<AttributeValue> {
-    move |member| match &*members_of(&probe(L(vec![member]))?)? {
-        [read] => Some(read.clone()),
+/// Gives a value the stored kind that its type has turned into another one.
+fn in_stored_kind(stored: &AttributeValue, read: &AttributeValue, new: &AttributeValue) -> Option<AttributeValue> {
+    match (stored, read, new) {
+        // DynamoDB would drop a leading zero, which JSON's numbers cannot have.
+        (N(_), S(_), S(text)) => text.parse::<serde_json::Number>().ok().and(numeric(new)).map(|_| N(text.clone())),
+        (B(_), L(_), L(bytes)) => {
+            let bytes: Option<Vec<u8>> = bytes.iter().map(|byte| byte.as_n().ok()?.parse().ok()).collect();
+            bytes.map(|bytes| B(bytes.into()))
+        }
         _ => None,
     }
 }

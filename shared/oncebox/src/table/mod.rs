@@ -29,6 +29,8 @@ mod outline;
 mod page_size;
 mod parent;
 mod parent_guard;
+mod read_back;
+mod reading;
 mod respelled;
 mod row;
 mod skipped;
@@ -36,6 +38,7 @@ mod structs;
 #[expect(clippy::module_inception, reason = "the table itself")]
 mod table;
 mod traps;
+mod unseen;
 mod value;
 mod write;
 
