@@ -1,13 +1,12 @@
 """Lets today's library or a release write and open the scenarios of stored/.
 
-`python3 tests/compat/stored.py 8` freezes what today's library writes as format 8. Run `make compat ONLY=stored` before it.
+`python3 tests/compat/stored.py 10` freezes what today's library writes as format 10. Run `make compat ONLY=stored` before it.
 """
 
 import gzip
 import json
 import sys
 import tempfile
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -22,21 +21,16 @@ def program_of_today() -> Path:
 
 
 def program_of(commit: str) -> Path:
-    """Compiles the scenarios that a release had with its own libraries, so that today's API does not matter to them."""
-    return compile_scenarios(commit, sorted(sources(commit).glob("tests/compat/stored/since_*.rs")))
+    """Compiles the scenarios that a release had with its own libraries, so that today's API does not matter to them.
 
-
-def program_for_rollback(commit: str) -> Path:
-    """Compiles today's scenario of requests with secrets, and the test of their hashes, with the libraries of a release."""
-    files = [sources(commit) / "tests/compat/stored/since_f67e256.rs", HERE / "stored" / "since_secrets.rs"]
-    return compile_scenarios(commit, files, "rollback", [HERE / "stored" / "hashes.rs"])
-
-
-def compile_scenarios(commit: str, files: list[Path], program: str = "stored", tests: Sequence[Path] = ()) -> Path:
+    The program also has today's test of the hashes of requests.
+    """
+    files = sorted(sources(commit).glob("tests/compat/stored/since_*.rs"))
     names = ("aws-sdk-dynamodb", "axum", "oncebox", "oncebox-testing", "serde", "serde_dynamo", "serde_json", "tokio")
     crates = {name: released(commit)[name] for name in names}
-    modules = "".join(f'#[path = "{file}"] mod {file.stem};\n' for file in [HERE / "stored" / "scenarios.rs", *files, *tests])
-    main = OUT / "released" / commit / f"{program}.rs"
+    own = [HERE / "stored" / "scenarios.rs", HERE / "stored" / "hashes.rs"]
+    modules = "".join(f'#[path = "{file}"] mod {file.stem};\n' for file in [*own, *files])
+    main = OUT / "released" / commit / "stored.rs"
     main.write_text(f"#[macro_use] {modules}scenarios!({', '.join(file.stem for file in files)});\n")
     return compile_file(main, main.with_suffix(""), crates, "--test", "--cap-lints=allow")
 

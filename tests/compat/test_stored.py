@@ -5,7 +5,7 @@ import unittest
 
 from build import artifacts, run
 from releases import NEWEST
-from stored import open_with, program_for_rollback, program_of, program_of_today, write
+from stored import open_with, program_of, program_of_today, write
 
 PASSED = r"ok\. [1-9]\d* passed"
 # These have a new id, a clock reading, a hash of code, a sentence, or a form that only the library reads.
@@ -56,10 +56,8 @@ class NewestRelease(unittest.TestCase):
     def test_it_opens_what_today_wrote(self):
         self.assertRegex(open_with(self.release, {scenario: self.new[scenario] for scenario in self.old}), PASSED)
 
-    def test_it_computes_the_same_hashes_and_answers_repeats_whose_response_was_not_stored(self):
-        release = program_for_rollback(NEWEST)
-        self.assertRegex(run(release, "hashes::"), PASSED)
-        self.assertRegex(open_with(release, {"since_secrets": self.new["since_secrets"]}), PASSED)
+    def test_it_computes_the_same_hashes(self):
+        self.assertRegex(run(self.release, "hashes::"), PASSED)
 
     def test_today_writes_every_attribute_that_it_wrote(self):
         """Tools, alarms and programs in other languages read attributes that the library itself only writes."""

@@ -75,6 +75,11 @@ fn format_8_opens() {
 }
 
 #[test]
+fn format_9_opens() {
+    open_all(frozen("format-9"));
+}
+
+#[test]
 fn the_format_of_today_opens() {
     open_all(write_all());
 }

@@ -1,12 +1,10 @@
 //! An API that writes what format 9 adds to the rows of requests: responses that are not stored, and narrow credentials.
-//!
-//! `test_stored.py` also opens these rows with 0.2.0, so this file uses only what both versions have.
 
 use axum::http::StatusCode;
 use oncebox::config::Reader;
 use oncebox::dynamodb::Database;
 use oncebox::inbox::IdempotentRequest;
-use oncebox::operations::{EnvParts, MistakeLog, Wired};
+use oncebox::operations::{EnvParts, Wired};
 use oncebox::prelude::*;
 use oncebox_testing::{HttpRequest, MemoryStore, ScriptedTransport, aws_config, database};
 use serde_json::{Value, json};
@@ -36,7 +34,6 @@ pub(crate) async fn open(tables: Tables) {
     let memory = MemoryStore::new().table("orders", ["id"]);
     let database = database(memory.clone());
     tables["inbox"].iter().for_each(|row| memory.put_item("inbox", row.clone()));
-    let is_version_0_2 = !MistakeLog::is_warning("response-not-stored");
 
     let (status, problem) = send(&database, sign_up("link")).await;
     assert_eq!((status, &problem["type"]), (409, &json!("urn:oncebox:response-not-stored")));
@@ -47,10 +44,10 @@ pub(crate) async fn open(tables: Tables) {
     }
 
     assert_eq!(send(&database, guest_order("cart=1; _ga=1")).await.0, 201);
-    assert_eq!(send(&database, guest_order("cart=1; _ga=2")).await.0, if is_version_0_2 { 409 } else { 201 });
+    assert_eq!(send(&database, guest_order("cart=1; _ga=2")).await.0, 201);
 
     let error = issue_token(&database).await.unwrap_err().to_string();
-    assert!(error.contains(if is_version_0_2 { "used for another request" } else { "was not stored" }), "{error}");
+    assert!(error.contains("was not stored"), "{error}");
     assert!(memory.items("orders").is_empty(), "a request has committed again");
 }
 
