@@ -3,13 +3,13 @@ use std::sync::Arc;
 
 use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 
-use super::changes::changes;
-use super::comparison::Condition;
+use super::condition::comparison::Condition;
+use super::condition::ordering::{Ordering, Orderings, Written};
 use super::intent::{Intent, Typed};
 use super::kinds::check_kind;
-use super::last_rows::ParentWrite;
-use super::ordering::{Ordering, Orderings, Written};
-use super::parent::check_raises;
+use super::list::last_rows::ParentWrite;
+use super::list::parent::check_raises;
+use super::put::changes::changes;
 use super::respelled::check_keys;
 use super::traps::{Put, check_attribute_name, check_floors, check_nested_fields, check_put, check_spelling};
 use super::write::{Action, Edit, Operation, Origin, Parts, Write};

@@ -3,8 +3,8 @@
 use aws_sdk_dynamodb::types::{AttributeValue, ConditionCheck, Delete, Put, TransactWriteItem};
 use bigdecimal::BigDecimal;
 
-use super::comparison::Condition;
-use super::value::number_text;
+use super::condition::comparison::Condition;
+use super::value::attribute::number_text;
 use super::write::{Edit, Operation, Parts};
 use crate::store::attributes::UpdateExpression;
 use crate::store::tokens::{MAX_EXPRESSION, MAX_OPERATORS, condition_fits};

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 use bigdecimal::BigDecimal;
 
-use super::comparison::Condition;
+use super::condition::comparison::Condition;
 use super::intent::Typed;
-use super::value::number_text;
+use super::value::attribute::number_text;
 use super::write::{Edit, Operation, Parts};
 use crate::guard::{Guard, ItemCopy, Seen, View};
 use crate::store::Item;

@@ -13,11 +13,11 @@ use std::sync::{Arc, Mutex};
 
 use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 
-use super::comparison::Condition;
+use super::condition::comparison::Condition;
+use super::condition::ordering::Orderings;
 use super::expression::too_many_conditions;
-use super::last_rows::ParentWrite;
-use super::ordering::Orderings;
-use super::value::number_text;
+use super::list::last_rows::ParentWrite;
+use super::value::attribute::number_text;
 use super::write::{Edit, Operation, Parts};
 use crate::guard::Guard;
 use crate::mistakes::{Mistake, Stop};

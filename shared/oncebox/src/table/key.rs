@@ -3,7 +3,7 @@
 use aws_sdk_dynamodb::primitives::Blob;
 use aws_sdk_dynamodb::types::AttributeValue;
 
-use super::value::IntoAttribute;
+use super::value::attribute::IntoAttribute;
 use crate::store::Item;
 use crate::store::schema::Schema;
 

@@ -7,8 +7,8 @@ use std::cell::LazyCell;
 use aws_sdk_dynamodb::types::AttributeValue::{self, B, Bs, L, M, N, Ns, S, Ss};
 use bigdecimal::BigDecimal;
 
-use super::exact::is_long;
-use super::value::numeric;
+use super::value::attribute::numeric;
+use super::value::exact::is_long;
 use crate::guard::{Seen, Sighting, View};
 use crate::mistakes::Mistake;
 use crate::store::item_id::{Address, is_equal};

@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use aws_sdk_dynamodb::types::AttributeValue;
 use jiff::Timestamp;
 
-use super::comparison::split_at_time;
+use super::condition::comparison::split_at_time;
 use super::write::{Action, Write};
 use crate::guard::{Seen, read_log};
 use crate::mistakes::Mistake;

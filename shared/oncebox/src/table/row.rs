@@ -6,8 +6,8 @@ use aws_sdk_dynamodb::types::AttributeValue;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::outline::Outline;
-use super::value::{IntoAttribute, from_item, parses};
+use super::value::attribute::{IntoAttribute, from_item, parses};
+use super::value::outline::Outline;
 use crate::guard::{Sighting, struct_name};
 use crate::store::Item;
 

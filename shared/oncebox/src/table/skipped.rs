@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aws_sdk_dynamodb::types::AttributeValue;
 
-use super::value::bytes_to_lists;
+use super::value::attribute::bytes_to_lists;
 use crate::guard::{Sighting, UnknownVariants};
 use crate::store::Item;
 

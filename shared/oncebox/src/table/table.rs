@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 
 use super::key::INVALID_KEY;
 use super::row::Row;
-use super::value::{self, IntoAttribute};
+use super::value::attribute::{IntoAttribute, from_item};
 use super::write::{Operation, Origin, Write};
 use crate::guard::{Sighting, View};
 use crate::store::schema::Schema;
@@ -196,8 +196,6 @@ impl Table {
 
     /// Converts the result of a read.
     pub(crate) fn parse<T: DeserializeOwned>(&self, item: Option<&Item>) -> Result<Option<T>, StoreError> {
-        item.map(value::from_item)
-            .transpose()
-            .map_err(|problem| StoreError::new("GetItem", self.name(), "item", problem))
+        item.map(from_item).transpose().map_err(|problem| StoreError::new("GetItem", self.name(), "item", problem))
     }
 }

@@ -5,9 +5,9 @@
 use aws_sdk_dynamodb::types::AttributeValue;
 use bigdecimal::{Signed, Zero};
 
+use super::condition::ordering::Ordering;
 use super::kinds::{check_kind, is_kept};
-use super::ordering::Ordering;
-use super::value::numeric;
+use super::value::attribute::numeric;
 use super::write::Edit;
 use crate::guard::read_log::{self, Source};
 use crate::guard::{Seen, View};

@@ -3,11 +3,11 @@ use std::sync::Arc;
 use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 use bigdecimal::BigDecimal;
 
-use super::comparison::{self, Condition};
-use super::ordering::Ordering;
-use super::outline::Outline;
+use super::condition::comparison::{self, Condition};
+use super::condition::ordering::Ordering;
 use super::row::RowType;
-use super::value::{IntoAttribute, amount};
+use super::value::attribute::{IntoAttribute, amount};
+use super::value::outline::Outline;
 use crate::store::Item;
 use crate::store::item_id::Address;
 use crate::store::schema::Schema;

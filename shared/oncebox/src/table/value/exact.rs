@@ -18,7 +18,7 @@ use crate::store::Item;
 
 /// What a type that asks for any value gets for a number with more digits than an `f64` has.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Long {
+pub(in crate::table) enum Long {
     Number,
     Digits,
     /// A string that is no number, to find out whether the type parses it.
@@ -33,7 +33,7 @@ struct Mode<'a> {
 }
 
 /// Returns whether a number has more digits than a 64-bit integer or an `f64` can hold.
-pub(super) fn is_long(text: &str) -> bool {
+pub(in crate::table) fn is_long(text: &str) -> bool {
     let is_rounded = |float: f64| float.to_string().parse::<BigDecimal>().ok() != text.parse().ok();
     text.len() > f64::DIGITS as usize
         && text.parse::<i64>().is_err()
@@ -41,7 +41,7 @@ pub(super) fn is_long(text: &str) -> bool {
         && text.parse().is_ok_and(is_rounded)
 }
 
-pub(super) fn from_item<T: DeserializeOwned>(
+pub(in crate::table) fn from_item<T: DeserializeOwned>(
     item: &Item,
     long: Long,
     variants: Option<&UnknownVariants>,
@@ -248,7 +248,7 @@ mod tests {
     use serde::{Deserialize, Serialize};
     use serde_json::{Value, json};
 
-    use super::super::value::from_item;
+    use super::super::attribute::from_item;
     use super::*;
     use crate::store::attributes::number;
     use crate::table::to_item;

@@ -7,12 +7,12 @@ use std::fmt::Arguments;
 use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 
 use super::comparison::{compare, has_offset, is_ordered, order_of_numbers};
-use super::outline::Outline;
-use super::value::numeric;
 use crate::mistakes::Mistake;
 use crate::store::Item;
 use crate::store::item_id::is_equal;
 use crate::store::tokens::{is_keyword, tokens};
+use crate::table::value::attribute::numeric;
+use crate::table::value::outline::Outline;
 use crate::telemetry::redacted_name;
 
 /// Each operator, and the one that means the same if the two sides are swapped.
@@ -20,18 +20,18 @@ const OPERATORS: [(&str, &str); 4] = [("<", ">"), ("<=", ">="), (">", "<"), (">=
 
 /// A condition that an attribute is less or greater than a value.
 #[derive(Clone)]
-pub(super) struct Ordering {
-    pub(super) name: String,
-    pub(super) operator: &'static str,
-    pub(super) value: AttributeValue,
+pub(in crate::table) struct Ordering {
+    pub(in crate::table) name: String,
+    pub(in crate::table) operator: &'static str,
+    pub(in crate::table) value: AttributeValue,
     /// Whether the value is of a decimal type, which is compared as a number in any case.
-    pub(super) is_decimal: bool,
-    pub(super) outline: Outline,
+    pub(in crate::table) is_decimal: bool,
+    pub(in crate::table) outline: Outline,
 }
 
 impl Ordering {
     /// Reports a value whose order as text is not the one that it has in Rust.
-    pub(super) fn check_value(&self, table: &str) {
+    pub(in crate::table) fn check_value(&self, table: &str) {
         let what = match self.outline {
             Outline::Variant => "the variants of an enum by the alphabet",
             Outline::Text(_) if !self.is_decimal && numeric(&self.value).is_some() && !self.outline.is_string() => {
@@ -75,7 +75,7 @@ pub(crate) struct Orderings {
 
 impl Orderings {
     /// If another condition says that an attribute `is_required`, the write is not meant to store its first value.
-    pub(super) fn new<'a>(
+    pub(in crate::table) fn new<'a>(
         list: Vec<Ordering>,
         has_others: bool,
         written: impl Fn(&str) -> Option<Written<'a>>,
@@ -128,7 +128,7 @@ impl Orderings {
     }
 
     /// Finds the orderings in the condition of the SDK's put or update.
-    pub(super) fn of_action(action: &TransactWriteItem) -> Self {
+    pub(in crate::table) fn of_action(action: &TransactWriteItem) -> Self {
         let (condition, names, values) = match (&action.put, &action.update) {
             (Some(put), _) => {
                 (put.condition_expression(), put.expression_attribute_names(), put.expression_attribute_values())
@@ -160,7 +160,7 @@ impl Orderings {
         Self::parse(condition.unwrap_or_default(), name_of, value_of, written)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::table) fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
 

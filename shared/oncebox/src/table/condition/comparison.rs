@@ -9,8 +9,8 @@ use std::cmp::Ordering;
 
 use aws_sdk_dynamodb::types::AttributeValue;
 
-use super::value::{number_text, numeric};
 use crate::store::item_id::is_equal;
+use crate::table::value::attribute::{number_text, numeric};
 
 /// A time up to its seconds, with 0 for every digit.
 const SECONDS: &[u8] = b"0000-00-00T00:00:00";
@@ -20,7 +20,7 @@ const MAX_FRACTION: usize = 9;
 const UTC: [&str; 2] = ["Z", "+00:00"];
 
 #[derive(Clone)]
-pub(super) enum Condition {
+pub(in crate::table) enum Condition {
     Present,
     Missing,
     /// An operator of DynamoDB's expressions, and its right side.
@@ -40,7 +40,7 @@ pub(super) enum Condition {
 }
 
 /// Returns the conditions that are all true if `attribute operator value` is. `is_decimal` describes the Rust value.
-pub(super) fn conditions(
+pub(in crate::table) fn conditions(
     operator: &'static str,
     value: AttributeValue,
     is_decimal: bool,
@@ -78,7 +78,7 @@ fn in_any_form(operator: &'static str, forms: impl IntoIterator<Item = Attribute
 
 impl Condition {
     /// Evaluates the condition as its expression does in DynamoDB.
-    pub(super) fn holds(&self, attribute: Option<&AttributeValue>) -> bool {
+    pub(in crate::table) fn holds(&self, attribute: Option<&AttributeValue>) -> bool {
         match self {
             Self::Present => attribute.is_some(),
             Self::Missing => attribute.is_none(),
@@ -91,7 +91,7 @@ impl Condition {
 }
 
 /// Evaluates one comparison as DynamoDB does.
-pub(super) fn compare(attribute: Option<&AttributeValue>, operator: &str, value: &AttributeValue) -> bool {
+pub(in crate::table) fn compare(attribute: Option<&AttributeValue>, operator: &str, value: &AttributeValue) -> bool {
     use AttributeValue::{B, N, S};
     let order = match (attribute, value) {
         _ if matches!(operator, "=" | "<>") => {
@@ -107,12 +107,15 @@ pub(super) fn compare(attribute: Option<&AttributeValue>, operator: &str, value:
 }
 
 /// Orders two numbers, of which either can be written as a string.
-pub(super) fn order_of_numbers(attribute: Option<&AttributeValue>, value: &AttributeValue) -> Option<Ordering> {
+pub(in crate::table) fn order_of_numbers(
+    attribute: Option<&AttributeValue>,
+    value: &AttributeValue,
+) -> Option<Ordering> {
     Some(numeric(attribute?)?.cmp(&numeric(value)?))
 }
 
 /// Returns whether `operator` is true for two values with this order.
-pub(super) fn is_ordered(order: Option<Ordering>, operator: &str) -> bool {
+pub(in crate::table) fn is_ordered(order: Option<Ordering>, operator: &str) -> bool {
     match order {
         Some(Ordering::Less) => operator.starts_with('<'),
         Some(Ordering::Equal) => operator.ends_with('='),
@@ -122,7 +125,7 @@ pub(super) fn is_ordered(order: Option<Ordering>, operator: &str) -> bool {
 }
 
 /// Splits a text at its first time: all up to the seconds, the digits after them, and the rest, which begins with any offset.
-pub(super) fn split_at_time(text: &str) -> Option<(&str, &str, &str)> {
+pub(in crate::table) fn split_at_time(text: &str) -> Option<(&str, &str, &str)> {
     let (head, rest) =
         text.split_at_checked(text.as_bytes().windows(SECONDS.len()).position(is_seconds)? + SECONDS.len())?;
     let Some(rest) = rest.strip_prefix('.') else { return Some((head, "", rest)) };
@@ -131,13 +134,13 @@ pub(super) fn split_at_time(text: &str) -> Option<(&str, &str, &str)> {
 }
 
 /// Returns whether a text has a time with another offset than that of UTC.
-pub(super) fn has_offset(text: &str) -> bool {
+pub(in crate::table) fn has_offset(text: &str) -> bool {
     let is_offset = |rest: &str| matches!(rest.as_bytes(), [b'+' | b'-', _, _, b':', ..]) && after_utc(rest).is_none();
     split_at_time(text).is_some_and(|(.., rest)| is_offset(rest))
 }
 
 /// Gives the first time of a text, if that is in UTC, the one form in which times sort as text.
-pub(super) fn with_sortable_time(text: &str) -> Option<String> {
+pub(in crate::table) fn with_sortable_time(text: &str) -> Option<String> {
     let (head, fraction, rest) = split_at_time(text)?;
     Some(format!("{head}.{fraction:0<MAX_FRACTION$}Z{}", after_utc(rest)?))
 }

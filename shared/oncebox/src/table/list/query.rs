@@ -22,12 +22,12 @@ use sha2::{Digest, Sha256};
 use super::key_range::{KeyRange, bytes};
 use super::last_rows::last_rows;
 use super::page_size::{MAX_PAGE_BYTES, response_bytes};
-use super::{INVALID_KEY, IntoAttribute, Table, value};
 use crate::database::Database;
 use crate::guard::{Sighting, View};
 use crate::mistakes::Mistake;
 use crate::store::schema::Schema;
 use crate::store::{Address, Item, StoreError};
+use crate::table::{INVALID_KEY, IntoAttribute, Table, from_item};
 
 /// The `code` of a [`StoreError`] for a token that its list has not returned.
 pub(crate) const INVALID_TOKEN: &str = "token";
@@ -313,7 +313,7 @@ impl List {
     /// Converts an item of this list.
     pub(crate) fn convert<T: DeserializeOwned>(&self, item: &Item) -> Result<T, StoreError> {
         let hint = if self.index.is_some() { "; an index has only the attributes that it projects" } else { "" };
-        value::from_item(item).map_err(|problem| self.error("item", format!("{problem}{hint}")))
+        from_item(item).map_err(|problem| self.error("item", format!("{problem}{hint}")))
     }
 
     fn within(self, range: KeyRange) -> Self {
@@ -350,7 +350,7 @@ impl List {
     }
 
     /// Returns whether its index has the partition key of its table, as a local one does.
-    pub(super) fn may_be_local(&self) -> bool {
+    pub(in crate::table) fn may_be_local(&self) -> bool {
         self.index.as_ref().is_some_and(|index| index.0.partition_key == self.table.0.partition_key)
     }
 
@@ -369,7 +369,7 @@ impl List {
     }
 
     /// Returns the request without its start and its limit, or `None` if the range is empty, which DynamoDB would reject.
-    pub(super) fn request(&self) -> Result<Option<QueryInput>, StoreError> {
+    pub(in crate::table) fn request(&self) -> Result<Option<QueryInput>, StoreError> {
         use Bound::{Excluded, Included, Unbounded};
         if let Some(mistake) = &self.mistake {
             return Err(self.error(INVALID_KEY, mistake.clone()));
@@ -427,7 +427,7 @@ impl List {
         Sha256::new().chain_update(list).chain_update(keys).finalize().into_iter().take(CHECKSUM).collect()
     }
 
-    pub(super) fn token_after(&self, item: &Item) -> Result<String, StoreError> {
+    pub(in crate::table) fn token_after(&self, item: &Item) -> Result<String, StoreError> {
         let keys: Option<Vec<String>> = self.token_names().into_iter().map(|name| item.get(name).map(tagged)).collect();
         let lacks = || self.error("item", "an item lacks a key; check the keys of the table and the index".to_owned());
         let keys = json!(keys.ok_or_else(lacks)?).to_string().into_bytes();
@@ -450,7 +450,7 @@ impl List {
         Some((position, side))
     }
 
-    pub(super) fn error(&self, code: &str, problem: String) -> StoreError {
+    pub(in crate::table) fn error(&self, code: &str, problem: String) -> StoreError {
         let operation = if self.partition.is_some() || self.mistake.is_some() { "Query" } else { "Scan" };
         StoreError::new(operation, self.table.name(), code, problem)
     }

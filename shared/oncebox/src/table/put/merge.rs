@@ -14,9 +14,9 @@ use super::hidden::Hidden;
 use super::members::{self, Origins, Probe, is_same_content, members_of, of_member};
 use super::moves::{Moves, Taken};
 use super::names::{Names, StoredName, of_field};
-use super::value::numeric;
 use crate::store::Item;
 use crate::store::item_id::is_equal;
+use crate::table::value::attribute::numeric;
 
 /// One attempt to merge an item.
 #[derive(Default)]

@@ -2,7 +2,7 @@
 
 use aws_sdk_dynamodb::operation::query::QueryInput;
 
-use super::list::{List, ListPage};
+use super::query::{List, ListPage};
 use crate::database::Database;
 use crate::guard::View;
 use crate::store::{Item, StoreError};

@@ -8,20 +8,20 @@ use aws_sdk_dynamodb::types::AttributeValue::{self, M};
 use super::members::Probe;
 use super::merge::{Merge, Merged};
 use super::read_back::{ReadBack, Repaired};
-use super::row::RowType;
-use super::write::Edit;
 use crate::guard::{Guard, Seen};
 use crate::mistakes::Mistake;
 use crate::store::Item;
 use crate::store::item_id::{Address, is_equal};
 use crate::store::limits::value_bytes;
+use crate::table::row::RowType;
+use crate::table::write::Edit;
 use crate::telemetry::redacted_name;
 
 /// More changes would not fit into an update expression. Their guard does not fit either, which stops the put.
 const MAX_CHANGES: usize = 200;
 
 /// Returns the edits that a put makes, or `None` if it must replace its item.
-pub(super) fn changes(
+pub(in crate::table) fn changes(
     address: Address<'_>,
     put: &Item,
     row: &RowType,

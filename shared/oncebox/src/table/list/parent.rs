@@ -10,16 +10,16 @@ use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 use bigdecimal::Signed;
 use serde::Serialize;
 
-use super::Table;
-use super::comparison::Condition;
-use super::value::{IntoAttribute, numeric};
-use super::write::{Action, Edit, Operation, Parts, Write};
 use crate::guard::{Seen, updated_names};
 use crate::mistakes::Mistake;
 use crate::store::Item;
 use crate::store::item_id::Address;
 use crate::store::schema::{Parent, Schema};
 use crate::store::tokens::tokens;
+use crate::table::Table;
+use crate::table::condition::comparison::Condition;
+use crate::table::value::attribute::{IntoAttribute, numeric};
+use crate::table::write::{Action, Edit, Operation, Parts, Write};
 
 impl Table {
     /// Returns a handle whose lists a commit can check. An item of `parents` counts the changes of the rows that have its partition
@@ -92,7 +92,7 @@ impl Parent {
     }
 
     /// Returns the key of the parent of the rows with this partition key.
-    pub(super) fn key(&self, partition: &AttributeValue) -> Result<Item, String> {
+    pub(in crate::table) fn key(&self, partition: &AttributeValue) -> Result<Item, String> {
         let values = std::iter::once(partition).chain(&self.sort_value);
         self.table.key_names().zip(values).map(|(name, value)| self.table.key_attribute(name, value.clone())).collect()
     }
@@ -136,7 +136,7 @@ impl Parent {
 }
 
 /// Reports each write of a row whose parent the other `actions` leave as it is.
-pub(super) fn check_raises(actions: &[Action], seen: &Seen) {
+pub(in crate::table) fn check_raises(actions: &[Action], seen: &Seen) {
     for action in actions {
         let Action::Typed(Write { table, parts: Ok(parts), .. }) = action else { continue };
         if let Err(problem) = find_raise(table, parts, actions, seen) {
@@ -147,14 +147,14 @@ pub(super) fn check_raises(actions: &[Action], seen: &Seen) {
 }
 
 /// The action that changes the parent of a row.
-pub(super) struct Raise<'a> {
-    pub(super) position: usize,
-    pub(super) parent: &'a Parent,
-    pub(super) key: Item,
+pub(in crate::table) struct Raise<'a> {
+    pub(in crate::table) position: usize,
+    pub(in crate::table) parent: &'a Parent,
+    pub(in crate::table) key: Item,
 }
 
 /// Returns the raise of a write that needs one, or why it is missing.
-pub(super) fn find_raise<'a>(
+pub(in crate::table) fn find_raise<'a>(
     table: &'a Schema,
     row: &Parts,
     actions: &[Action],

@@ -20,7 +20,6 @@ use futures::future::try_join_all;
 use tokio::time::Instant;
 
 use super::parent::{Raise, find_raise};
-use super::write::{Action, Origin, Write};
 use crate::database::Database;
 use crate::guard::Seen;
 use crate::store::attempts::Backoff;
@@ -29,6 +28,7 @@ use crate::store::item_id::table_name;
 use crate::store::schema::{LAST_ROWS, Schema};
 use crate::store::tokens::{clause_of, is_word};
 use crate::store::{CONFLICT, Item, StoreError};
+use crate::table::write::{Action, Origin, Write};
 
 /// The members of [`LAST_ROWS`].
 const STAMP: &str = "stamp";
@@ -43,13 +43,13 @@ const PAUSES: Backoff = Backoff { base: Duration::from_millis(10), cap: Duration
 /// The write of a parent that gets [`LAST_ROWS`].
 pub(crate) struct ParentWrite {
     table: String,
-    pub(super) key: Item,
+    pub(in crate::table) key: Item,
     /// Empty if a put only keeps the attribute.
     rows: Vec<Rows>,
     /// The attribute by which a read of the code guards the write already. Without one, each attempt reads the parent.
-    pub(super) guarded: Option<Option<AttributeValue>>,
+    pub(in crate::table) guarded: Option<Option<AttributeValue>>,
     /// The action as its author has built it.
-    pub(super) own: Box<TransactWriteItem>,
+    pub(in crate::table) own: Box<TransactWriteItem>,
     new: Option<AttributeValue>,
 }
 
@@ -63,7 +63,7 @@ struct Rows {
 
 impl ParentWrite {
     /// Finds the writes of parents among the `actions` of a commit, and returns them with their positions.
-    pub(super) fn find(actions: &[Action], seen: &Seen) -> Vec<(usize, Self)> {
+    pub(in crate::table) fn find(actions: &[Action], seen: &Seen) -> Vec<(usize, Self)> {
         let mut found: Vec<(usize, Self)> = Vec::new();
         for action in actions {
             let Action::Typed(Write { table, parts: Ok(row), .. }) = action else { continue };
@@ -107,13 +107,13 @@ impl ParentWrite {
     }
 
     /// Returns it with its built action, unless that leaves the attribute as it is.
-    pub(super) fn of(self, action: &TransactWriteItem) -> Option<Box<Self>> {
+    pub(in crate::table) fn of(self, action: &TransactWriteItem) -> Option<Box<Self>> {
         let is_needed = !self.rows.is_empty() || action.put.is_some();
         is_needed.then(|| Box::new(Self { own: Box::new(action.clone()), ..self }))
     }
 
     /// Lets the action write the attribute.
-    pub(super) fn add_to(&self, action: &mut TransactWriteItem) {
+    pub(in crate::table) fn add_to(&self, action: &mut TransactWriteItem) {
         let Some(new) = self.new.clone() else { return };
         if let Some(put) = &mut action.put {
             put.item.insert(LAST_ROWS.to_owned(), new);
@@ -126,7 +126,7 @@ impl ParentWrite {
     }
 
     /// Waits for the rows that the parent names, and decides the new attribute. Returns the old one.
-    pub(super) async fn renew(&mut self, database: &Database) -> Result<Option<AttributeValue>, StoreError> {
+    pub(in crate::table) async fn renew(&mut self, database: &Database) -> Result<Option<AttributeValue>, StoreError> {
         let old = match &self.guarded {
             Some(old) => old.clone(),
             None => {
@@ -156,7 +156,7 @@ impl ParentWrite {
 
 impl Database {
     /// Waits until DynamoDB has applied the rows of `table` that a parent's attribute names.
-    pub(super) async fn await_rows(
+    pub(in crate::table) async fn await_rows(
         &self,
         table: &Schema,
         partition: &AttributeValue,
@@ -205,7 +205,7 @@ impl Database {
 }
 
 /// Returns the attribute of a parent.
-pub(super) fn last_rows(parent: Option<&Item>) -> Option<&AttributeValue> {
+pub(in crate::table) fn last_rows(parent: Option<&Item>) -> Option<&AttributeValue> {
     parent?.get(LAST_ROWS)
 }
 

@@ -7,8 +7,8 @@ use aws_sdk_dynamodb::primitives::Blob;
 use aws_sdk_dynamodb::types::AttributeValue;
 use bigdecimal::BigDecimal;
 
-use super::comparison::{has_offset, split_at_time, with_sortable_time};
-use super::key::MAX_SORT_KEY;
+use crate::table::condition::comparison::{has_offset, split_at_time, with_sortable_time};
+use crate::table::key::MAX_SORT_KEY;
 
 /// The lower and the upper bound.
 #[derive(Clone)]

@@ -31,7 +31,7 @@ impl Outline {
     }
 
     /// Returns whether the value is a string in Rust too.
-    pub(super) fn is_string(&self) -> bool {
+    pub(in crate::table) fn is_string(&self) -> bool {
         let is_string =
             |word: &str| matches!(word, "str" | "Value") || word.ends_with("String") || word.ends_with("Str");
         matches!(self, Self::Text(name) if name.split(|char: char| !char.is_alphanumeric()).any(is_string))

@@ -8,7 +8,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::exact::{self, Long, is_long};
-use super::mismatch;
 use super::numbers::storable;
 use super::outline::Outline;
 use super::structs::to_attribute;
@@ -16,6 +15,7 @@ use crate::event::inspect::{self, Unwritable};
 use crate::guard::UnknownVariants;
 use crate::store::Item;
 use crate::store::schema::user_view;
+use crate::table::mismatch;
 
 /// Far more bytes than any number of DynamoDB needs. Parsing takes quadratic time.
 const MAX_NUMBER_TEXT: usize = 1000;
@@ -99,7 +99,7 @@ fn check(value: &AttributeValue) -> Result<(), String> {
 }
 
 /// Converts an amount. It can be a string, because decimal types serialise as strings.
-pub(super) fn amount<M>(value: impl IntoAttribute<M>) -> Result<BigDecimal, String> {
+pub(in crate::table) fn amount<M>(value: impl IntoAttribute<M>) -> Result<BigDecimal, String> {
     match value.into_attribute()? {
         AttributeValue::N(text) | AttributeValue::S(text) => parse(&text),
         AttributeValue::Null(_) => Err("is None; pass a number, for example with unwrap_or(0)".to_owned()),
@@ -108,7 +108,7 @@ pub(super) fn amount<M>(value: impl IntoAttribute<M>) -> Result<BigDecimal, Stri
 }
 
 /// Returns the value of a number, or of a string that is one.
-pub(super) fn numeric(value: &AttributeValue) -> Option<BigDecimal> {
+pub(in crate::table) fn numeric(value: &AttributeValue) -> Option<BigDecimal> {
     parse(value.as_n().or_else(|_| value.as_s()).ok()?).ok()
 }
 
@@ -127,7 +127,7 @@ fn parse(text: &str) -> Result<BigDecimal, String> {
 }
 
 /// Returns the shortest text of a number without an exponent, if DynamoDB can store it exactly.
-pub(super) fn number_text(number: &BigDecimal) -> Result<String, String> {
+pub(in crate::table) fn number_text(number: &BigDecimal) -> Result<String, String> {
     // Most numbers are small integers, for which decimal arithmetic would take much longer.
     let (digits, scale) = number.as_bigint_and_scale();
     match i64::try_from(digits.as_ref()) {
@@ -171,7 +171,7 @@ pub fn from_item<T: DeserializeOwned>(item: &Item) -> Result<T, String> {
 }
 
 /// Returns whether an item fits `T` with its bytes as they are.
-pub(super) fn parses<T: DeserializeOwned>(item: &Item, variants: &UnknownVariants) -> bool {
+pub(in crate::table) fn parses<T: DeserializeOwned>(item: &Item, variants: &UnknownVariants) -> bool {
     [Long::Number, Long::Digits]
         .into_iter()
         .any(|long| exact::from_item::<T>(&user_view(item), long, Some(variants)).is_ok())
@@ -185,7 +185,7 @@ fn for_each_leaf(value: &AttributeValue, visit: &mut impl FnMut(&AttributeValue)
     }
 }
 
-pub(super) fn bytes_to_lists(value: &mut AttributeValue) {
+pub(in crate::table) fn bytes_to_lists(value: &mut AttributeValue) {
     match value {
         AttributeValue::L(values) => values.iter_mut().for_each(bytes_to_lists),
         AttributeValue::M(values) => values.values_mut().for_each(bytes_to_lists),

@@ -1,0 +1,11 @@
+//! Turns a put into an update of what the code has changed. `changes` is the entry, and `merge` does most of the work.
+
+pub(super) mod changes;
+mod hidden;
+mod members;
+mod merge;
+mod moves;
+mod names;
+mod read_back;
+mod reading;
+mod unseen;
