@@ -204,13 +204,6 @@
 
 #[cfg(feature = "aws")]
 pub mod aws;
-#[cfg(any(feature = "http", feature = "relay"))]
-mod aws_codes;
-#[cfg(any(feature = "aws", feature = "http"))]
-mod aws_http;
-mod aws_timeouts;
-#[cfg(feature = "aws")]
-mod aws_writes;
 #[cfg(feature = "http")]
 pub mod call;
 pub mod config;
@@ -232,14 +225,10 @@ pub mod event;
 pub mod fault;
 #[cfg(not(feature = "fault-injection"))]
 mod fault;
-#[cfg(feature = "consumer")]
-mod final_discard;
-mod format1;
 mod guard;
 #[cfg(feature = "http")]
 pub mod http;
 pub mod inbox;
-mod inbox_row;
 mod json;
 #[cfg(any(feature = "consumer", feature = "relay"))]
 mod lambda;
@@ -257,7 +246,7 @@ pub mod relay;
 #[cfg(feature = "operations")]
 #[doc(hidden)]
 pub mod restore;
-mod secrets;
+mod sdk;
 mod store;
 mod sync;
 mod table;

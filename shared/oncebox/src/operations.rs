@@ -20,7 +20,7 @@ pub use crate::relay::replay::{RedriveError, Replay, Replayed, Selection};
 /// The request and the answers of `oncebox quarantine discard --final`. This is not a stable interface.
 #[doc(hidden)]
 pub mod final_discard {
-    pub use crate::final_discard::{Answer, Call, Cause, Event, Refusal, Report, Request};
+    pub use crate::quarantine::final_discard::{Answer, Call, Cause, Event, Refusal, Report, Request};
 }
 
 /// Sorts the events of one entity as a FIFO consumer does. `numbered` returns the sequence and the time of an event.

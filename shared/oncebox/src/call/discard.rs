@@ -5,7 +5,7 @@ use aws_sdk_dynamodb::types::TransactWriteItem;
 use super::pending::PendingCall;
 use crate::engine::Committer;
 use crate::event::Envelope;
-use crate::final_discard::{Call, Cause, Refusal};
+use crate::quarantine::final_discard::{Call, Cause, Refusal};
 use crate::store::attributes::UpdateExpression;
 use crate::telemetry::redacted_message;
 

@@ -11,7 +11,7 @@ use super::request::Request;
 use super::response::{KeptHeaders, Response};
 use crate::dynamodb::{CancelCode, Database, Item, StoreError, WriteError};
 use crate::event::{Envelope, is_other_content};
-use crate::format1::{self, StoredCall};
+use crate::inbox::format1::{self, StoredCall};
 use crate::quarantine::table::{Entry, Quarantine, QuarantineError};
 use crate::quarantine::{QuarantinedMessage, Reason, truncate};
 use crate::store::attributes::{Attributes, UpdateExpression, number, string, strings};

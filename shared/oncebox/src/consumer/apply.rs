@@ -41,7 +41,7 @@ impl Processor {
         }
         #[cfg(feature = "http")]
         if let Some(table) = &self.calls.table {
-            *database = crate::format1::detect(database, table);
+            *database = crate::inbox::format1::detect(database, table);
         }
     }
 

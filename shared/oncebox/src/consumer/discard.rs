@@ -1,4 +1,4 @@
-//! Answers a [final discard](crate::final_discard). No handler runs.
+//! Answers a [final discard](crate::quarantine::final_discard). No handler runs.
 //!
 //! The consumer first checks every event of the message, so that a refusal usually changes nothing. Each unfinished event then gets
 //! one transaction, which decides the race with its copies:
@@ -21,10 +21,10 @@ use super::record::Record;
 use crate::dynamodb::Item;
 use crate::engine::{Delivery, InboxLookup, ReceiptNotes, RecordTrace, Verdict};
 use crate::event::Envelope;
-use crate::final_discard::{Answer, Call, Cause, Discard, Event, Refusal, Report, Request};
 use crate::inbox::{Receipt, TransactionFailure, whole_seconds};
 use crate::json::Lenient;
 use crate::planner::{Coordinator, INBOX_ROW, Turn};
+use crate::quarantine::final_discard::{Answer, Call, Cause, Discard, Event, Refusal, Report, Request};
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
 

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use super::conditional::{EVENT_RESTORE_SPAN, Existing, Writer};
 use super::item_update::ItemUpdate;
 use crate::dynamodb::Item;
-use crate::format1;
+use crate::inbox::format1;
 use crate::planner::ConditionalWrite;
 use crate::store::Footprint;
 use crate::store::attributes::{Attributes, UpdateExpression, number, string};

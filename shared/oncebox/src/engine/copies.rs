@@ -15,8 +15,8 @@ use std::sync::Arc;
 use super::{Committer, Delivery, MessageAction, Verdict};
 use crate::dynamodb::Item;
 use crate::event::{BusCopy, Envelope};
+use crate::inbox::row::FIRST_KEY;
 use crate::inbox::{InboxKey, Receipt};
-use crate::inbox_row::FIRST_KEY;
 use crate::store::attributes::{Attributes, string};
 
 /// What the inbox says about one copy.

@@ -1,6 +1,6 @@
+use super::row;
 use super::{InboxTable, Receipt};
 use crate::dynamodb::{Database, StoreError};
-use crate::inbox_row;
 use crate::store::attributes::Attributes;
 
 /// An event that a consumer has applied, as its inbox row says.
@@ -44,8 +44,8 @@ impl AppliedEvent {
     ) -> Result<Option<Self>, StoreError> {
         let row = table.open(database).get(table.name(), table.item_key(&format!("{consumer}#{event_key}"))).await?;
         Ok(row.map(|row| Self {
-            event_type: row.string(inbox_row::EVENT_TYPE).unwrap_or_default().into_owned(),
-            applied_at: row.number(inbox_row::PROCESSED_AT).unwrap_or_default(),
+            event_type: row.string(row::EVENT_TYPE).unwrap_or_default().into_owned(),
+            applied_at: row.number(row::PROCESSED_AT).unwrap_or_default(),
             is_redone: Receipt::read(&row).and_then(|receipt| receipt.redone).is_some_and(|redone| !redone.settled),
             is_discarded: Receipt::is_discard(&row),
         }))

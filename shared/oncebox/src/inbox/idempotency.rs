@@ -13,10 +13,10 @@ use aws_sdk_dynamodb::types::{Put, TransactWriteItem};
 use jiff::Timestamp;
 
 use super::InboxTable;
+use super::row;
 use super::secret_search::may_have_secret;
 use crate::dynamodb::{CancelCode, CancelReason, Item};
 use crate::event::{bounded_key, escape_hash_sign, sha256_hex};
-use crate::inbox_row;
 use crate::mistakes::Mistake;
 use crate::store::attributes::{Attributes, number, string};
 
@@ -302,10 +302,10 @@ impl IdempotentRequest {
             None => (None, None),
         };
         let optional = [
-            (inbox_row::RESPONSE_HEAD, head.as_deref()),
-            (inbox_row::REQUEST_HASH, self.hashes.exact.as_deref()),
-            (inbox_row::CREDENTIALS, credentials),
-            (inbox_row::NARROW_CREDENTIALS, narrow),
+            (row::RESPONSE_HEAD, head.as_deref()),
+            (row::REQUEST_HASH, self.hashes.exact.as_deref()),
+            (row::CREDENTIALS, credentials),
+            (row::NARROW_CREDENTIALS, narrow),
         ];
         put.item.extend(optional.into_iter().filter_map(|(name, value)| Some((name.to_owned(), string(value?)))));
         Ok(replacing_refusal(put, self.began.unwrap_or(now)))
@@ -323,7 +323,7 @@ impl IdempotentRequest {
     /// Returns the put that records a refusal, and that fails with the request's row if it was committed.
     pub(crate) fn refusal(&self, table: &InboxTable, now: Timestamp) -> Result<TransactWriteItem, String> {
         let mut put = self.row(table, now, REFUSAL_WINDOW, NO_REQUEST, "")?;
-        put.item.insert(inbox_row::REFUSED_AT.to_owned(), number(now.as_microsecond()));
+        put.item.insert(row::REFUSED_AT.to_owned(), number(now.as_microsecond()));
         Ok(replacing_refusal(put, now))
     }
 
@@ -341,9 +341,9 @@ impl IdempotentRequest {
     fn row(&self, table: &InboxTable, now: Timestamp, window: Duration, hash: &str, body: &str) -> Result<Put, String> {
         let window = i64::try_from(window.as_secs()).unwrap_or(i64::MAX);
         let attributes = [
-            (inbox_row::PROCESSED_AT, number(now.as_millisecond())),
-            (inbox_row::CONTENT_HASH, string(hash)),
-            (inbox_row::RESPONSE, string(body)),
+            (row::PROCESSED_AT, number(now.as_millisecond())),
+            (row::CONTENT_HASH, string(hash)),
+            (row::RESPONSE, string(body)),
         ];
         table.put(&self.pk, now.as_second().saturating_add(window), attributes).map_err(|error| error.to_string())
     }
@@ -360,17 +360,17 @@ impl IdempotentRequest {
 
     /// Compares the request with the row that has its key.
     fn compare(&self, stored: &Item) -> Option<RepeatedRequest> {
-        if stored.contains_key(inbox_row::REFUSED_AT) {
+        if stored.contains_key(row::REFUSED_AT) {
             return Some(RepeatedRequest::InProgress);
         }
         let mut stored = stored.clone();
         super::layout::make_plain(&mut stored);
 
-        let owner = stored.string(inbox_row::CREDENTIALS);
+        let owner = stored.string(row::CREDENTIALS);
         let own = self.former_hashes.as_ref().filter(|_| owner.is_none()).unwrap_or(&self.hashes);
-        let is_same = match (stored.string(inbox_row::REQUEST_HASH), &own.exact) {
+        let is_same = match (stored.string(row::REQUEST_HASH), &own.exact) {
             (Some(first), Some(own)) => first == own.as_str(),
-            _ => stored.string(inbox_row::CONTENT_HASH)? == own.content,
+            _ => stored.string(row::CONTENT_HASH)? == own.content,
         };
         if !is_same {
             return Some(RepeatedRequest::Different);
@@ -378,15 +378,12 @@ impl IdempotentRequest {
         if owner.as_deref() == Some(NOT_STORED) {
             return Some(RepeatedRequest::NotStored);
         }
-        if owner.is_some_and(|owner| !self.proves(&owner, stored.string(inbox_row::NARROW_CREDENTIALS).as_deref())) {
+        if owner.is_some_and(|owner| !self.proves(&owner, stored.string(row::NARROW_CREDENTIALS).as_deref())) {
             return Some(RepeatedRequest::OtherCredentials { has_password_field: self.former_hashes.is_some() });
         }
 
         let text = |name| stored.string(name).map(Cow::into_owned);
-        Some(RepeatedRequest::Same(StoredResponse {
-            body: text(inbox_row::RESPONSE)?,
-            head: text(inbox_row::RESPONSE_HEAD),
-        }))
+        Some(RepeatedRequest::Same(StoredResponse { body: text(row::RESPONSE)?, head: text(row::RESPONSE_HEAD) }))
     }
 
     /// Returns whether the request has the credentials of a row. A row has no narrow hash if that equals the other one.
@@ -400,7 +397,7 @@ impl IdempotentRequest {
 
 /// Lets a put replace the row of a refusal, unless that is later than `began`. So the time in such a row never decreases.
 fn replacing_refusal(mut put: Put, began: Timestamp) -> TransactWriteItem {
-    put.condition_expression = put.condition_expression.map(|absent| absent + inbox_row::OR_REFUSED_EARLIER);
+    put.condition_expression = put.condition_expression.map(|absent| absent + row::OR_REFUSED_EARLIER);
     put.expression_attribute_values = Some([(":began".to_owned(), number(began.as_microsecond()))].into());
     TransactWriteItem::builder().put(put).build()
 }

@@ -7,12 +7,12 @@ use aws_sdk_dynamodb::types::builders::ConditionCheckBuilder;
 use jiff::Timestamp;
 
 use super::InboxTable;
+use super::format1::{self, BodyHash};
 use super::layout::make_plain;
 use super::receipt::Receipt;
+use super::row::{self, NOT_REDONE};
 use crate::dynamodb::{CancelCode, CancelReason, Item, WriteError};
 use crate::event::Envelope;
-use crate::format1::{self, BodyHash};
-use crate::inbox_row::{self, NOT_REDONE};
 use crate::store::attributes::{Attributes, number, string};
 
 /// Records that a consumer has processed an event, with a conditional write in the same transaction as the effect.
@@ -173,17 +173,17 @@ impl InboxKey {
         is_redo: bool,
     ) -> Result<TransactWriteItem, BuildError> {
         let attributes = [
-            (inbox_row::PROCESSED_AT, number(self.processed_at)),
-            (inbox_row::EVENT_TYPE, string(&self.event.event_type)),
-            (inbox_row::CONTENT_HASH, string(self.event.content_hash())),
+            (row::PROCESSED_AT, number(self.processed_at)),
+            (row::EVENT_TYPE, string(&self.event.event_type)),
+            (row::CONTENT_HASH, string(self.event.content_hash())),
         ];
         let mut put = self.table.put(&self.pk, self.expires_at, attributes)?;
         self.table.rows().convert(&mut put.item);
         if self.has_format_1 {
             put.item.extend(self.item_key());
         }
-        put.item.extend(receipt.map(|receipt| (inbox_row::RECEIPT.to_owned(), string(receipt.to_json()))));
-        put.item.extend(mark.map(|mark| (inbox_row::RESTORE.to_owned(), number(mark))));
+        put.item.extend(receipt.map(|receipt| (row::RECEIPT.to_owned(), string(receipt.to_json()))));
+        put.item.extend(mark.map(|mark| (row::RESTORE.to_owned(), number(mark))));
         if let Some(mark) = mark.filter(|_| is_redo) {
             (put.condition_expression, put.expression_attribute_names) = (Some(NOT_REDONE.to_owned()), None);
             put.expression_attribute_values = Some([(":restore".to_owned(), number(mark))].into());
@@ -212,7 +212,7 @@ impl InboxKey {
         let mut row = row.cloned();
         row.iter_mut().for_each(make_plain);
         let row = row.as_ref();
-        match row.and_then(|row| row.string(inbox_row::CONTENT_HASH)) {
+        match row.and_then(|row| row.string(row::CONTENT_HASH)) {
             Some(hash) if self.event.contradicts(&hash) => TransactionFailure::IdReused,
             None if row.is_some_and(|row| BodyHash::of(&self.event).contradicts(row)) => TransactionFailure::IdReused,
             _ => TransactionFailure::Duplicate,
@@ -304,7 +304,7 @@ mod tests {
     #[test]
     fn another_content_hash_is_another_event() {
         let stored = |hash: &str| {
-            let item = strings([(inbox_row::CONTENT_HASH, hash)]);
+            let item = strings([(row::CONTENT_HASH, hash)]);
             WriteError::Cancelled(vec![CancelReason { code: Failed, item: Some(item) }])
         };
         assert_eq!(key().explain(&stored("1:other"), 0), TransactionFailure::IdReused);

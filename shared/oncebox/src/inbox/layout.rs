@@ -9,11 +9,11 @@ use std::sync::Arc;
 use aws_sdk_dynamodb::types::{ConditionCheck, TransactWriteItem};
 use futures::future::BoxFuture;
 
-use crate::dynamodb::{Database, Item, Store, StoreError, WriteError};
-use crate::event::sha256_hex;
-use crate::inbox_row::{
+use super::row::{
     CONTENT_HASH, EVENT_TYPE, NOT_REDONE, OR_REFUSED_EARLIER, PROCESSED_AT, RESPONSE, RESPONSE_HEAD, SORT_KEY_VALUE,
 };
+use crate::dynamodb::{Database, Item, Store, StoreError, WriteError};
+use crate::event::sha256_hex;
 use crate::store::attributes::{Attributes, string};
 use crate::store::{Layer, SentWrite};
 

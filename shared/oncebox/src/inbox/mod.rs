@@ -23,12 +23,15 @@
 mod age;
 #[cfg(feature = "operations")]
 pub(crate) mod applied;
+pub(crate) mod format1;
 mod idempotency;
 mod key;
 mod layout;
 mod receipt;
 mod retention;
+pub(crate) mod row;
 mod secret_search;
+pub(crate) mod secrets;
 pub(crate) mod spans;
 mod table;
 

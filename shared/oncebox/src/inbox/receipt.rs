@@ -5,9 +5,9 @@
 use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 use serde::{Deserialize, Serialize};
 
+use super::row;
 use crate::dynamodb::Item;
 use crate::event::sha256_hex;
-use crate::inbox_row;
 use crate::store::attributes::Attributes;
 use crate::store::{Checksum, Footprint, ItemId, fnv};
 
@@ -245,14 +245,14 @@ impl Receipt {
 
     /// Returns `None` for the row of an earlier release, of another language, or of a user's own transaction.
     pub(crate) fn read(row: &Item) -> Option<Self> {
-        serde_json::from_str(&row.string(inbox_row::RECEIPT)?).ok()
+        serde_json::from_str(&row.string(row::RECEIPT)?).ok()
     }
 
     /// Replaces the time of the receipt that an action writes, if it writes one. This runs for every event of a busy item, so
     /// it does not parse the JSON.
     pub(crate) fn set_time(action: &mut TransactWriteItem, at: i64) {
         const START: &str = r#"{"at":"#;
-        if let Some(AttributeValue::S(json)) = action.put.as_mut().and_then(|put| put.item.get_mut(inbox_row::RECEIPT))
+        if let Some(AttributeValue::S(json)) = action.put.as_mut().and_then(|put| put.item.get_mut(row::RECEIPT))
             && let Some(digits) = json.strip_prefix(START).and_then(|rest| rest.find(','))
         {
             json.replace_range(START.len()..START.len() + digits, &at.to_string());

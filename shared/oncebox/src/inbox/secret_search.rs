@@ -9,8 +9,8 @@ use std::iter::successors;
 
 use percent_encoding::percent_decode_str;
 
+use super::secrets::{is_password, is_secret};
 use crate::event::lenient;
-use crate::secrets::{is_password, is_secret};
 
 /// The headers with credentials, which a body can also have as fields.
 const HEADERS: [&str; 4] = ["authorization", "proxy-authorization", "cookie", "set-cookie"];

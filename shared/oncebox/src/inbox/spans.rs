@@ -22,8 +22,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::layout::make_plain;
 use super::receipt::{LostCommit, Receipt};
+use super::row;
 use crate::dynamodb::Item;
-use crate::inbox_row;
 use crate::store::attributes::{Attributes, number};
 
 const SECOND: i64 = 1_000_000;
@@ -148,14 +148,14 @@ impl Spans {
     /// Adds the [`mark`](Self::mark) to the row that an action writes.
     pub(crate) fn marked(&self, mut action: TransactWriteItem) -> TransactWriteItem {
         if let Some((put, mark)) = action.put.as_mut().zip(self.mark()) {
-            put.item.insert(inbox_row::RESTORE.to_owned(), number(mark));
+            put.item.insert(row::RESTORE.to_owned(), number(mark));
         }
         action
     }
 
     /// Returns whether a deployment with the latest span has written the row.
     pub(crate) fn has_marked(&self, row: &Item) -> bool {
-        row.number(inbox_row::RESTORE) >= self.mark()
+        row.number(row::RESTORE) >= self.mark()
     }
 
     /// Returns `None` if the tables have all that the row's transaction wrote. A row without a receipt has only the
@@ -167,15 +167,15 @@ impl Spans {
     /// Returns what [`loss`](Self::loss) would return if the row's transaction had written to the restored tables.
     pub(crate) fn covering(&self, row: &Item, timeout: Duration) -> Option<Loss> {
         // A row that names the first copy applies nothing, also if an earlier release has written it without a receipt.
-        let latest = self.mark().filter(|_| !row.contains_key(inbox_row::FIRST_KEY))?;
+        let latest = self.mark().filter(|_| !row.contains_key(row::FIRST_KEY))?;
         let mut row = row.clone();
         make_plain(&mut row);
         let receipt = Receipt::read(&row);
         let (at, within) = match &receipt {
             Some(receipt) => (receipt.at, receipt.within),
-            None => (row.number::<i64>(inbox_row::PROCESSED_AT)?.saturating_mul(1000), whole_seconds(timeout)),
+            None => (row.number::<i64>(row::PROCESSED_AT)?.saturating_mul(1000), whole_seconds(timeout)),
         };
-        let mark: Option<i64> = row.number(inbox_row::RESTORE);
+        let mark: Option<i64> = row.number(row::RESTORE);
         self.0.iter().find_map(|span| {
             let (until, is_later) = (span.until.as_millisecond(), at > span.until.as_microsecond());
             if mark >= Some(until) || (is_later && until < latest) {
@@ -212,7 +212,7 @@ impl Spans {
 fn first_now(row: &Item, receipt: Option<&Receipt>) -> Timestamp {
     let exact = || Timestamp::from_nanosecond(receipt?.now?.into()).ok();
     let first_commit = || Timestamp::from_microsecond(receipt?.earlier.first()?.at).ok();
-    let processed_at = || Timestamp::from_millisecond(row.number(inbox_row::PROCESSED_AT)?).ok();
+    let processed_at = || Timestamp::from_millisecond(row.number(row::PROCESSED_AT)?).ok();
     exact().or_else(first_commit).or_else(processed_at).unwrap_or_default()
 }
 

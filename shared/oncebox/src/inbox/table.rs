@@ -5,11 +5,11 @@ use aws_sdk_dynamodb::error::BuildError;
 use aws_sdk_dynamodb::types::builders::ConditionCheckBuilder;
 use aws_sdk_dynamodb::types::{AttributeValue, ConditionCheck, Put, ReturnValuesOnConditionCheckFailure};
 
+use super::format1::{self, Mirror};
 use super::layout::{InboxLayout, Rows};
+use super::row::{REFUSED_AT, RESPONSE, SORT_KEY_VALUE};
 use crate::config::Reader;
 use crate::dynamodb::{Database, Item};
-use crate::format1::{self, Mirror};
-use crate::inbox_row::{REFUSED_AT, RESPONSE, SORT_KEY_VALUE};
 use crate::store::attributes::{Attributes, number, string};
 
 /// The table that has the inbox rows, with the names of its key and TTL attributes.

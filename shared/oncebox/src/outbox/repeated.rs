@@ -5,8 +5,8 @@ use jiff::Timestamp;
 
 use super::{CommitError, NotDecided, Outbox};
 use crate::dynamodb::{CancelCode, WriteError};
+use crate::inbox::row::REFUSED_AT;
 use crate::inbox::{IdempotentRequest, InboxTable, RepeatedRequest};
-use crate::inbox_row::REFUSED_AT;
 use crate::time::Deadline;
 
 impl Outbox {

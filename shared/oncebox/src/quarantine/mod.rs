@@ -17,6 +17,8 @@
 //! ```
 
 pub(crate) mod age;
+#[cfg(feature = "consumer")]
+pub(crate) mod final_discard;
 mod message;
 mod message_row;
 pub(crate) mod summary;

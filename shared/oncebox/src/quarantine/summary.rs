@@ -3,7 +3,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use super::table::{Entry, EntryKey, Quarantine, QuarantineError, names};
 use super::{Reason, SEVERAL_EVENTS};
 use crate::dynamodb::{Item, Page, Query, StoreError};
-use crate::format1::{self, upgrade_quarantined};
+use crate::inbox::format1::{self, upgrade_quarantined};
 use crate::store::attributes::Attributes;
 
 /// Entries that are read at the same time, if the index does not have all attributes.

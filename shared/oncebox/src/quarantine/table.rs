@@ -6,7 +6,7 @@ use aws_sdk_dynamodb::types::{AttributeValue, Delete, Put, TransactWriteItem};
 use super::message::{Age, MAX_INLINE_ATTRIBUTES, MAX_PART};
 use super::{QuarantinedMessage, Reason};
 use crate::dynamodb::{Database, Item, StoreError, WriteError};
-use crate::format1::upgrade_quarantined;
+use crate::inbox::format1::upgrade_quarantined;
 use crate::store::attributes::{Attributes, UpdateExpression, number, string, strings};
 use crate::time::Deadline;
 

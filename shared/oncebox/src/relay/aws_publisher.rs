@@ -12,11 +12,11 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::{OutboundMessage, PublishError, Publisher};
-use crate::aws_codes::Code;
-use crate::aws_timeouts::for_own_clients;
 use crate::event::Envelope;
 use crate::event::extensions::MAX_ATTRIBUTES;
 use crate::outbox::{Destination, Service, escaped_for_sns};
+use crate::sdk::codes::Code;
+use crate::sdk::timeouts::for_own_clients;
 use crate::sync::lock;
 use crate::telemetry::without_values;
 

@@ -6,8 +6,8 @@ use jiff::Timestamp;
 
 use super::Spans;
 use crate::dynamodb::Item;
+use crate::inbox::row;
 use crate::inbox::{InboxTable, Receipt, Written, make_plain};
-use crate::inbox_row;
 use crate::store::attributes::Attributes;
 
 /// The tables that a consumer has written with its latest span. Receipts have only a short checksum of each.
@@ -43,5 +43,5 @@ pub fn marked_request(row: &Item, inbox: &InboxTable, spans: &Spans) -> Option<(
     let (api, _) = spans.has_marked(row).then(|| inbox.request_of(row))??;
     let mut row = row.clone();
     make_plain(&mut row);
-    Some((api, Timestamp::from_millisecond(row.number(inbox_row::PROCESSED_AT)?).ok()?))
+    Some((api, Timestamp::from_millisecond(row.number(row::PROCESSED_AT)?).ok()?))
 }

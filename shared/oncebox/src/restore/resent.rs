@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use super::Restore;
 use crate::dynamodb::Item;
+use crate::inbox::row;
 use crate::inbox::{Receipt, checksum, make_plain};
-use crate::inbox_row;
 use crate::store::attributes::Attributes;
 
 /// A redone event of which only the inbox row was found.
@@ -39,7 +39,7 @@ impl Restore {
 
         let mut row = row.clone();
         make_plain(&mut row);
-        let event_type = row.string(inbox_row::EVENT_TYPE).unwrap_or_default().into_owned();
+        let event_type = row.string(row::EVENT_TYPE).unwrap_or_default().into_owned();
         Some(Resent { consumer: consumer.to_owned(), key: key.to_owned(), event_type, aggregate: None, of })
     }
 

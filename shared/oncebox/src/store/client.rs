@@ -29,7 +29,7 @@ use super::interface::{DUE_AT, DUE_INDEX, DUE_SHARD, PAGE_SIZE, PageRead};
 use super::shared_reads::SharedReads;
 use super::write_headers::WriteHeaders;
 use super::{CancelCode, CancelReason, Item, Page, Query, SentWrite, Store, StoreError, WriteError};
-use crate::aws_timeouts;
+use crate::sdk::timeouts::{stream_protection, timeouts};
 
 /// Sends the requests of a [`Database`](crate::dynamodb::Database) with the AWS SDK.
 #[derive(Debug, Clone)]
@@ -50,8 +50,8 @@ impl DynamoStore {
         let chosen = client.config();
         let config = chosen
             .to_builder()
-            .timeout_config(aws_timeouts::timeouts(chosen.timeout_config()))
-            .stalled_stream_protection(aws_timeouts::stream_protection(chosen.stalled_stream_protection().cloned()));
+            .timeout_config(timeouts(chosen.timeout_config()))
+            .stalled_stream_protection(stream_protection(chosen.stalled_stream_protection().cloned()));
         let client = Client::from_conf(config.clone().build());
 
         let mut config = config.retry_config(RetryConfig::disabled());

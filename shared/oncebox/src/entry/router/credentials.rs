@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 use super::target::Parameter;
 use crate::inbox::Credentials;
-use crate::secrets::{is_password, is_secret};
+use crate::inbox::secrets::{is_password, is_secret};
 
 /// Parts of the names of credentials that need not be secret elsewhere, such as `x-session-id` and `x-device-token`.
 const OF_LOGINS: [&str; 4] = ["auth", "jwt", "session", "token"];

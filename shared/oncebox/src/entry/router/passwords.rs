@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 
 use super::target::RequestTarget;
 use crate::event::lenient;
-use crate::secrets::is_password;
+use crate::inbox::secrets::is_password;
 
 pub(super) fn out_of_query(target: &RequestTarget) -> Option<RequestTarget> {
     let has_name = |name: &[u8]| is_password(&String::from_utf8_lossy(name));

@@ -9,6 +9,8 @@
 //! # }
 //! ```
 
+mod writes;
+
 #[cfg(feature = "relay")]
 use std::sync::Arc;
 
@@ -18,7 +20,7 @@ use aws_config::{BehaviorVersion, SdkConfig};
 use aws_smithy_runtime_api::client::http::SharedHttpClient;
 
 use crate::dynamodb::{Database, DynamoStore};
-use crate::{aws_http, aws_timeouts, aws_writes};
+use crate::sdk::{http, timeouts};
 
 /// Loads the AWS configuration from the environment, including `AWS_ENDPOINT_URL`.
 ///
@@ -30,12 +32,12 @@ use crate::{aws_http, aws_timeouts, aws_writes};
 ///
 /// The SDK's behaviour version is `v2026_01_12`, so a newer SDK keeps the same retries and timeouts.
 pub async fn config() -> SdkConfig {
-    let timeouts = TimeoutConfig::builder().connect_timeout(aws_http::CONNECT_TIMEOUT).build();
-    let client = aws_http::client();
+    let timeouts = TimeoutConfig::builder().connect_timeout(http::CONNECT_TIMEOUT).build();
+    let client = http::client();
     // The providers of credentials keep what the loader has.
     #[allow(deprecated, reason = "docs/decisions.md says how to raise the version")]
     let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12())
-        .timeout_config(aws_timeouts::timeouts(Some(&timeouts)))
+        .timeout_config(timeouts::timeouts(Some(&timeouts)))
         .http_client(client.clone());
     if has_credentials(|name| std::env::var(name).ok()) {
         // The SDK's default chain finds them too, but it first creates all of its providers, which delays the start.
@@ -50,7 +52,7 @@ pub async fn config() -> SdkConfig {
 pub fn watched(client: SharedHttpClient) -> SharedHttpClient {
     #[cfg(feature = "http")]
     let client = crate::call::watched_by_calls(client);
-    aws_writes::refused_in_handlers(client)
+    writes::refused_in_handlers(client)
 }
 
 fn has_credentials(environment: impl Fn(&str) -> Option<String>) -> bool {

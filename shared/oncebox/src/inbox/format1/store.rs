@@ -18,7 +18,7 @@ use super::identity::{BODY_HASH, CONTENT_HASH, request_key, row_key};
 use super::rows::{copy, upgrade};
 use crate::dynamodb::{CancelCode, CancelReason, Database, Item, Store, StoreError, WriteError};
 use crate::event::sha256_hex;
-use crate::inbox_row::{NOT_REDONE, PROCESSED_AT, REFUSED_AT, RESPONSE, SORT_KEY_VALUE};
+use crate::inbox::row::{NOT_REDONE, PROCESSED_AT, REFUSED_AT, RESPONSE, SORT_KEY_VALUE};
 use crate::store::attributes::{Attributes, strings};
 use crate::store::{Layer, SentWrite};
 

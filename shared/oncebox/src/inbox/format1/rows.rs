@@ -3,7 +3,7 @@
 use super::identity::{BODY_HASH, BodyHash, CONTENT_HASH};
 use crate::dynamodb::Item;
 use crate::event::{Envelope, sha256_hex};
-use crate::inbox_row::RESPONSE;
+use crate::inbox::row::RESPONSE;
 use crate::store::attributes::{Attributes, string};
 
 /// Only a pending call of format 1 has it.
