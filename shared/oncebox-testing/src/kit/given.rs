@@ -5,7 +5,7 @@ use oncebox::config::Reader;
 use oncebox::consumer::Queue;
 use oncebox::dynamodb::{Database, Item};
 use oncebox::operations::{EntryKey, Quarantine};
-use oncebox::outbox::Outbox;
+use oncebox::outbox::{Format, Outbox};
 use oncebox::quarantine::QuarantinedMessage;
 use serde::Serialize;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -18,7 +18,7 @@ use crate::scripted::ScriptedStore;
 use crate::time::{CountedIds, database};
 use crate::transport::{Providers, ScriptedTransport};
 
-const SETTINGS: [(&str, &str); 8] = [
+const SETTINGS: [(&str, &str); 9] = [
     ("INBOX_TABLE", "inbox"),
     ("OUTBOX_TABLE", "outbox"),
     ("QUARANTINE_TABLE", "quarantine"),
@@ -26,6 +26,7 @@ const SETTINGS: [(&str, &str); 8] = [
     ("TIMERS_TABLE", TIMERS),
     ("MAX_RECEIVE_COUNT", "1000"),
     ("EVENT_SOURCE", "/test"),
+    ("OUTBOX_FORMAT", "10"),
     ("ROUTES", r#"{"*": ["arn:aws:sns:eu-central-1:000000000000:events"]}"#),
 ];
 
@@ -39,6 +40,7 @@ const SETTINGS: [(&str, &str); 8] = [
 /// | `TIMERS_TABLE` | `timers` |
 /// | `MAX_RECEIVE_COUNT` | `1000` |
 /// | `EVENT_SOURCE` | `/test` |
+/// | `OUTBOX_FORMAT` | `10`, as in the templates |
 /// | `ROUTES` | one topic for all events |
 #[derive(Debug)]
 #[must_use = "the test starts with .system(), .function(…), .consumer(…) or .producer(…)"]
@@ -177,7 +179,7 @@ impl Kit {
     /// Returns an outbox on the table `outbox`, with the table `inbox` for idempotent requests, and the table `timers`.
     #[must_use]
     pub fn outbox(&self) -> Outbox {
-        Outbox::new(self.database(), "outbox", "/test").inbox("inbox").timers(TIMERS)
+        Outbox::new(self.database(), "outbox", "/test").inbox("inbox").timers(TIMERS).format(self.format())
     }
 
     /// Returns the HTTP provider with this name, which responds with status 200 unless the test scripts something else.
@@ -224,6 +226,11 @@ impl Kit {
 
     pub(crate) fn setting(&self, name: &str) -> &str {
         self.settings.get(name).map_or("", String::as_str)
+    }
+
+    /// Returns `OUTBOX_FORMAT`. A function reports an invalid value when it starts.
+    pub(crate) fn format(&self) -> Format {
+        self.settings().parse_or("OUTBOX_FORMAT", Format::default())
     }
 
     /// Returns the messages of these rows of a quarantine table.

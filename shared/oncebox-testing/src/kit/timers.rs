@@ -51,7 +51,8 @@ impl Kit {
     pub(crate) async fn fire_timers(&self) -> bool {
         let publisher = Arc::new(MemoryPublisher::default());
         let sweeper = Sweeper::new(self.database(), publisher, self.setting("OUTBOX_TABLE"), Routes::default());
-        let sweeper = sweeper.fire_timers(self.setting("TIMERS_TABLE")).look_ahead(Duration::ZERO);
+        let sweeper =
+            sweeper.fire_timers(self.setting("TIMERS_TABLE")).look_ahead(Duration::ZERO).format(self.format());
         let swept = sweeper.sweep(Deadline::after(self.database().now(), TIMEOUT)).await;
         swept.is_ok_and(|swept| swept.failed + swept.unreadable == 0)
     }

@@ -28,7 +28,7 @@ use futures::future::BoxFuture;
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 
-use super::{Countdowns, Destination, Routes, Row, Transaction, unkeyed};
+use super::{Countdowns, Destination, Format, Routes, Row, Transaction, unkeyed};
 use crate::dynamodb::{CancelCode, Database, Item, StoreError, Table, WriteError};
 use crate::effect::{Outgoing, get_without_run};
 use crate::event::Emit;
@@ -71,6 +71,7 @@ pub struct Outbox {
     pub(super) inbox: Option<(InboxTable, Database)>,
     region: Option<Arc<str>>,
     pub(crate) routes: Arc<Routes>,
+    pub(crate) format: Format,
     pub(super) commit_timeout: Duration,
     /// Without it, the relay publishes every row.
     pub(crate) publisher: Option<Arc<dyn DirectPublisher>>,
@@ -220,6 +221,7 @@ impl Outbox {
             inbox: None,
             region: None,
             routes: Arc::default(),
+            format: Format::default(),
             commit_timeout: Duration::from_secs(5),
             publisher: None,
             keep_days: 0,
@@ -267,6 +269,13 @@ impl Outbox {
     #[must_use]
     pub fn routes(mut self, routes: Routes) -> Self {
         self.routes = Arc::new(routes);
+        self
+    }
+
+    /// Sets what the outbox may store (default: [`Format::V9`]). Pass the function's `OUTBOX_FORMAT`, which the templates set.
+    #[must_use]
+    pub fn format(mut self, format: Format) -> Self {
+        self.format = format;
         self
     }
 

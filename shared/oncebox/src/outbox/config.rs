@@ -1,4 +1,4 @@
-use super::{Destination, Outbox, Routes};
+use super::{Destination, Format, Outbox, Routes};
 use crate::config::Reader;
 use crate::dynamodb::Database;
 use crate::guard;
@@ -15,6 +15,8 @@ pub struct Config {
     pub source: String,
     /// `ROUTES`, as for the relay, so that an event that it could not publish fails the commit.
     pub routes: Routes,
+    /// `OUTBOX_FORMAT`, default 9: what the function may store.
+    pub format: Format,
     /// `PUBLISH_DIRECTLY`, default `off`: whether the producer publishes its events itself, right after the commit.
     pub publish_directly: bool,
     /// `OUTBOX_KEEP_DAYS`, default 0, as for the relay: how long published rows are kept.
@@ -45,6 +47,7 @@ impl Config {
                 None => reader.string("EVENT_SOURCE"),
             },
             routes: reader.parse("ROUTES").unwrap_or_default(),
+            format: Format::read(reader),
             publish_directly: reader.switch("PUBLISH_DIRECTLY", false),
             keep_days: reader.parse_or("OUTBOX_KEEP_DAYS", 0),
             inbox: reader.is_set("INBOX_TABLE").then(|| InboxTable::read(reader)),
@@ -74,7 +77,8 @@ impl Config {
 
     pub(crate) fn new_outbox(&self, database: Database) -> Outbox {
         let mut outbox = Outbox::with_checked_settings(database, self.table.as_str(), self.source.as_str())
-            .routes(self.routes.clone());
+            .routes(self.routes.clone())
+            .format(self.format);
         outbox.timers = self.timers.as_deref().map(Into::into);
         outbox.restore_spans = self.restore_spans.clone();
         match self.inbox.clone() {

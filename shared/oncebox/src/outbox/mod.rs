@@ -29,6 +29,7 @@ mod countdown;
 mod decide;
 mod destination;
 mod escape;
+mod format;
 mod repeated;
 mod restored;
 mod routes;
@@ -56,6 +57,7 @@ pub(crate) use destination::Service;
 pub use destination::{Destination, InvalidRoutes};
 #[cfg(all(feature = "aws", feature = "relay"))]
 pub(crate) use escape::escaped_for_sns;
+pub use format::{Format, UnknownFormat};
 pub use routes::Routes;
 pub(crate) use row::{Row, names};
 pub use transaction::Transaction;

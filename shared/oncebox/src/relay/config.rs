@@ -5,7 +5,7 @@ use super::firing::DEFAULT_LOOK_AHEAD;
 use super::{Publisher, Relay, Sweeper};
 use crate::config::Reader;
 use crate::dynamodb::Database;
-use crate::outbox::Routes;
+use crate::outbox::{Format, Routes};
 
 /// The settings of a relay and its sweeper, read from environment variables.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +25,8 @@ pub struct Config {
     pub sweep_after: Duration,
     /// `AWS_REGION`, which Lambda sets. The sweeper leaves rows of other Regions to the sweepers there.
     pub region: Option<String>,
+    /// `OUTBOX_FORMAT`, default 9: what the function that fires timers may store. Relay and sweeper read every format.
+    pub format: Format,
     /// `TIMERS_TABLE` if `SWEEP` is `timers`, and `TIMERS_LOOK_AHEAD_SECONDS`.
     timers: Option<(String, Duration)>,
 }
@@ -44,6 +46,7 @@ impl Config {
             keep_days: reader.parse_or("OUTBOX_KEEP_DAYS", 0),
             sweep_after: Duration::from_secs(reader.parse_or("SWEEP_AFTER_SECONDS", 300)),
             region: reader.optional("AWS_REGION"),
+            format: Format::read(reader),
             timers,
         }
     }
@@ -63,7 +66,8 @@ impl Config {
         let mut sweeper = Sweeper::new(database, publisher, self.outbox_table, self.routes)
             .quarantine(self.quarantine_table)
             .keep_published(self.keep_days)
-            .sweep_after(self.sweep_after);
+            .sweep_after(self.sweep_after)
+            .format(self.format);
         if let Some(name) = self.name {
             sweeper = sweeper.name(name);
         }

@@ -29,7 +29,7 @@ use super::publication::{Blocked, Publication};
 use super::sender::{MIN_TIME, Sender};
 use super::table::OutboxTable;
 use crate::dynamodb::{Item, StoreError};
-use crate::outbox::{Destination, Routes, Row, names};
+use crate::outbox::{Destination, Format, Routes, Row, names};
 use crate::store::attributes::Attributes;
 use crate::telemetry::Metrics;
 use crate::time::Deadline;
@@ -82,6 +82,8 @@ pub(super) struct Settings {
     pub(super) routes: Arc<Routes>,
     pub(super) region: Option<Arc<str>>,
     pub(super) sweep_after: Duration,
+    /// What firing a timer may store.
+    pub(super) format: Format,
 }
 
 /// What a sweep tells the next one.

@@ -11,7 +11,7 @@ use super::{Publisher, firing};
 use crate::dynamodb::{Database, StoreError};
 use crate::event::order::Arrival;
 use crate::lambda;
-use crate::outbox::Routes;
+use crate::outbox::{Format, Routes};
 use crate::quarantine::table::Quarantine;
 use crate::sync::lock;
 use crate::telemetry::redacted_message;
@@ -69,6 +69,7 @@ impl Sweeper {
             routes: Arc::new(routes),
             region: None,
             sweep_after: Duration::from_secs(300),
+            format: Format::default(),
         };
         Self { settings, memory: Arc::default(), timers: None, look_ahead: firing::DEFAULT_LOOK_AHEAD }
     }
@@ -118,6 +119,14 @@ impl Sweeper {
     #[must_use]
     pub fn fire_timers(mut self, table: impl Into<Arc<str>>) -> Self {
         self.timers = Some(table.into());
+        self
+    }
+
+    /// Sets what a run that [fires timers](Self::fire_timers) may store (default: [`Format::V9`]). Pass the function's
+    /// `OUTBOX_FORMAT`, which the templates set.
+    #[must_use]
+    pub fn format(mut self, format: Format) -> Self {
+        self.settings.format = format;
         self
     }
 
