@@ -82,6 +82,7 @@ Resources:
       VisibilityTimeout: !Ref VisibilityTimeoutSeconds
       MessageRetentionPeriod: 1209600
       RedrivePolicy: { deadLetterTargetArn: !GetAtt OrderProjectionDlq.Arn, maxReceiveCount: 1000 }
+      RedriveAllowPolicy: { redrivePermission: denyAll }
   OrderProjectionDlq:
     Type: AWS::SQS::Queue
     DeletionPolicy: RetainExceptOnCreate

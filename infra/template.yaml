@@ -603,10 +603,10 @@ Resources:
             # Without this, a full queue can use up the concurrency of all functions in the account.
             ScalingConfig: { MaximumConcurrency: 20 }
   # Both limits are the highest of SQS, so that the consumer decides how long a message is retried. Queues outlive the stack,
-  # because they hold the only copy of their events.
+  # because they hold the only copy of their events. Without RedriveAllowPolicy, another queue's dead letters would pass the Deny.
   BillingQueue: { Type: AWS::SQS::Queue, DeletionPolicy: RetainExceptOnCreate, UpdateReplacePolicy: Retain, Properties: {
     MessageRetentionPeriod: 1209600, VisibilityTimeout: !Ref VisibilityTimeoutSeconds, SqsManagedSseEnabled: true,
-    RedrivePolicy: { deadLetterTargetArn: !GetAtt BillingDlq.Arn, maxReceiveCount: 1000 } } }
+    RedrivePolicy: { deadLetterTargetArn: !GetAtt BillingDlq.Arn, maxReceiveCount: 1000 }, RedriveAllowPolicy: { redrivePermission: denyAll } } }
   BillingDlq: { Type: AWS::SQS::Queue, DeletionPolicy: RetainExceptOnCreate, UpdateReplacePolicy: Retain, Properties: {
     MessageRetentionPeriod: 1209600, SqsManagedSseEnabled: true } }
   # Without a RedrivePolicy, SNS drops messages that it cannot deliver.
@@ -708,7 +708,7 @@ Resources:
             ScalingConfig: { MaximumConcurrency: 20 }
   InventoryQueue: { Type: AWS::SQS::Queue, DeletionPolicy: RetainExceptOnCreate, UpdateReplacePolicy: Retain, Properties: {
     MessageRetentionPeriod: 1209600, VisibilityTimeout: !Ref VisibilityTimeoutSeconds, SqsManagedSseEnabled: true,
-    RedrivePolicy: { deadLetterTargetArn: !GetAtt InventoryDlq.Arn, maxReceiveCount: 1000 } } }
+    RedrivePolicy: { deadLetterTargetArn: !GetAtt InventoryDlq.Arn, maxReceiveCount: 1000 }, RedriveAllowPolicy: { redrivePermission: denyAll } } }
   InventoryDlq: { Type: AWS::SQS::Queue, DeletionPolicy: RetainExceptOnCreate, UpdateReplacePolicy: Retain, Properties: {
     MessageRetentionPeriod: 1209600, SqsManagedSseEnabled: true } }
   InventorySubscription: { Type: AWS::SNS::Subscription, DependsOn: OnlyTheTopicMayWriteToQueues, Properties: {
@@ -811,7 +811,7 @@ Resources:
             ScalingConfig: { MaximumConcurrency: 20 }
   PaymentQueue: { Type: AWS::SQS::Queue, DeletionPolicy: RetainExceptOnCreate, UpdateReplacePolicy: Retain, Properties: {
     MessageRetentionPeriod: 1209600, VisibilityTimeout: !Ref HttpVisibilityTimeoutSeconds, SqsManagedSseEnabled: true,
-    RedrivePolicy: { deadLetterTargetArn: !GetAtt PaymentDlq.Arn, maxReceiveCount: 1000 } } }
+    RedrivePolicy: { deadLetterTargetArn: !GetAtt PaymentDlq.Arn, maxReceiveCount: 1000 }, RedriveAllowPolicy: { redrivePermission: denyAll } } }
   PaymentDlq: { Type: AWS::SQS::Queue, DeletionPolicy: RetainExceptOnCreate, UpdateReplacePolicy: Retain, Properties: {
     MessageRetentionPeriod: 1209600, SqsManagedSseEnabled: true } }
   PaymentSubscription: { Type: AWS::SNS::Subscription, DependsOn: OnlyTheTopicMayWriteToQueues, Properties: {
@@ -916,7 +916,7 @@ Resources:
             ScalingConfig: { MaximumConcurrency: 20 }
   NotificationQueue: { Type: AWS::SQS::Queue, DeletionPolicy: RetainExceptOnCreate, UpdateReplacePolicy: Retain, Properties: {
     MessageRetentionPeriod: 1209600, VisibilityTimeout: !Ref HttpVisibilityTimeoutSeconds, SqsManagedSseEnabled: true,
-    RedrivePolicy: { deadLetterTargetArn: !GetAtt NotificationDlq.Arn, maxReceiveCount: 1000 } } }
+    RedrivePolicy: { deadLetterTargetArn: !GetAtt NotificationDlq.Arn, maxReceiveCount: 1000 }, RedriveAllowPolicy: { redrivePermission: denyAll } } }
   NotificationDlq: { Type: AWS::SQS::Queue, DeletionPolicy: RetainExceptOnCreate, UpdateReplacePolicy: Retain, Properties: {
     MessageRetentionPeriod: 1209600, SqsManagedSseEnabled: true } }
   NotificationSubscription: { Type: AWS::SNS::Subscription, DependsOn: OnlyTheTopicMayWriteToQueues, Properties: {
@@ -1011,7 +1011,7 @@ Resources:
             ScalingConfig: { MaximumConcurrency: 20 }
   OrderProjectionQueue: { Type: AWS::SQS::Queue, DeletionPolicy: RetainExceptOnCreate, UpdateReplacePolicy: Retain, Properties: {
     MessageRetentionPeriod: 1209600, VisibilityTimeout: !Ref VisibilityTimeoutSeconds, SqsManagedSseEnabled: true,
-    RedrivePolicy: { deadLetterTargetArn: !GetAtt OrderProjectionDlq.Arn, maxReceiveCount: 1000 } } }
+    RedrivePolicy: { deadLetterTargetArn: !GetAtt OrderProjectionDlq.Arn, maxReceiveCount: 1000 }, RedriveAllowPolicy: { redrivePermission: denyAll } } }
   OrderProjectionDlq: { Type: AWS::SQS::Queue, DeletionPolicy: RetainExceptOnCreate, UpdateReplacePolicy: Retain, Properties: {
     MessageRetentionPeriod: 1209600, SqsManagedSseEnabled: true } }
   OrderProjectionSubscription: { Type: AWS::SNS::Subscription, DependsOn: OnlyTheTopicMayWriteToQueues, Properties: {

@@ -108,6 +108,18 @@ class Senders(unittest.TestCase):
     def lost(self, *changes):
         return [message for rule, _, message in check(starter(self, *changes), all_rules=True) if rule != "I9120"]
 
+    def test_a_consumers_queue_is_the_dead_letter_queue_only_of_the_listed_queues(self):
+        def policies(file):
+            system = system_of(file)
+            return [system.properties({"Ref": queue}).get("RedriveAllowPolicy") for _, queue, _ in system.queues()]
+
+        nobody, returns = {"redrivePermission": "denyAll"}, "arn:aws:sqs:us-east-1:123456789012:returns"
+        self.assertEqual(policies(starter(self, FIFO)), [nobody] * 2)
+        listed = {"redrivePermission": "byQueue", "sourceQueueArns": [returns]}
+        self.assertEqual(policies(starter(self, FIFO, of_consumer(f"SenderQueues: {returns}"))), [listed] * 2)
+        for name, count in (("template.yaml", 5), ("fifo.yaml", 1)):
+            self.assertEqual(policies(STARTER.parents[1] / "infra" / name), [nobody] * count)
+
     def test_one_parameter_admits_a_rule(self):
         for path in ("${Bus}/delivery", "platform/delivery", "platform/*", f"other, {ARN}platform/delivery"):
             for fifo in ([], [FIFO]):

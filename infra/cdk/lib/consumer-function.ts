@@ -1,16 +1,24 @@
 // The function of a consumer: one that the construct creates, or one that the app has defined.
 
 import { Duration, Stack } from 'aws-cdk-lib';
+import type { ITable } from 'aws-cdk-lib/aws-dynamodb';
 import * as lambda from 'aws-cdk-lib/aws-lambda';
 import type { Construct } from 'constructs';
 
-import type { ConsumerProps } from './consumer';
-import { createFunction, settingsOf } from './function';
+import { createFunction, type FunctionSettings, settingsOf } from './function';
 
 /** Lambda's timeout for a function that states none. */
 const DEFAULT_TIMEOUT = 3;
 /** The consumer's permissions are limited to the values of these settings. */
 const GRANTED = ['CONSUMER_NAME', 'INBOX_TABLE', 'QUARANTINE_TABLE', 'PENDING_CALLS_TABLE'];
+
+/** The properties of a consumer that decide its function. */
+interface FunctionProps {
+  readonly code?: lambda.Code;
+  readonly function?: lambda.Function;
+  readonly functionOptions?: FunctionSettings;
+  readonly httpCalls?: boolean | ITable;
+}
 
 /** What a consumer knows about its function before it creates its queue and its tables. */
 export interface FunctionPlan {
@@ -21,7 +29,7 @@ export interface FunctionPlan {
   complete(settings: Record<string, string>): lambda.Function;
 }
 
-export function planFunction(consumer: Construct, props: ConsumerProps): FunctionPlan {
+export function planFunction(consumer: Construct, props: FunctionProps): FunctionPlan {
   const fail = (problem: string): never => {
     throw new Error(`${consumer.node.path}: ${problem}`);
   };

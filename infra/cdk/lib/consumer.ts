@@ -29,8 +29,7 @@ import {
   settingsOf,
 } from './function';
 import { watchMistakes } from './mistakes';
-import type { Outbox } from './outbox';
-import { admit, Senders } from './senders';
+import { admit, admitQueues, Senders } from './senders';
 import { createInboxTable, createPendingCallsTable, createQuarantineTable, requireKeys } from './tables';
 
 /** The same as `oncebox::operations::DEFAULT_RETRY_HOURS`. */
@@ -154,6 +153,13 @@ export interface ConsumerProps {
   readonly senderTopics?: string[];
 
   /**
+   * The ARNs of up to 10 queues that can have the consumer's queue as their dead-letter queue. A `queue` of your own can have its own
+   * `redriveAllowPolicy` instead.
+   * @default - none. A `queue` of your own stays as it is if `senders` is `'anyone'`.
+   */
+  readonly senderQueues?: string[];
+
+  /**
    * The table that remembers applied events, or `false` if all handlers return single writes (`Upsert`, `Insert`, `Change`).
    * It can be a table with your own items. Name its attributes in the function's environment: `INBOX_PARTITION_KEY`,
    * `INBOX_SORT_KEY` and `INBOX_TTL_ATTRIBUTE`.
@@ -175,10 +181,10 @@ export interface ConsumerProps {
   readonly httpCalls?: boolean | dynamodb.ITable;
 
   /**
-   * The outbox to which handlers emit events. For other options than the defaults, call its `grantWrite` instead.
+   * The `Outbox` to which handlers emit events. For other options than the defaults, call its `grantWrite` instead.
    * @default - handlers emit no events
    */
-  readonly outbox?: Outbox;
+  readonly outbox?: { grantWrite(consumer: Consumer, options: { source?: string }): void };
 
   /**
    * How long every message waits in the queue before its first delivery, up to 15 minutes. A `queue` of your own has this property too.
@@ -297,6 +303,8 @@ export class Consumer extends Construct {
     }
 
     this.admitServices(props);
+    const staysOpen = props.queue && props.senders === 'anyone' && !props.senderQueues;
+    if (!staysOpen) admitQueues(this.queue, props.senderQueues ?? [], (problem) => this.fail(problem));
     this.senders = new Senders(this, [this.queue, ...(this.deadLetterQueue ? [this.deadLetterQueue] : [])], props.senders);
 
     this.inboxTable = props.inboxTable === false ? undefined : (props.inboxTable ?? createInboxTable(this, 'InboxTable'));

@@ -1,11 +1,13 @@
-import { Aspects, Lazy, Names, Resource, Stack } from 'aws-cdk-lib';
+import { Aspects, Lazy, Names, Resource, Stack, Token } from 'aws-cdk-lib';
 import * as iam from 'aws-cdk-lib/aws-iam';
 import type * as sns from 'aws-cdk-lib/aws-sns';
-import type * as sqs from 'aws-cdk-lib/aws-sqs';
+import * as sqs from 'aws-cdk-lib/aws-sqs';
 import type { IConstruct } from 'constructs';
 
 /** IAM allows 64 characters, of which the Region needs the rest. */
 const NAME_LENGTH = 44;
+/** The limit of SQS for a `RedriveAllowPolicy`. */
+const MAX_SOURCE_QUEUES = 10;
 
 type Target = sns.ITopic | sqs.IQueue;
 
@@ -116,6 +118,22 @@ export function admit(queue: sqs.IQueue, service: 'events' | 's3' | 'sns', arns:
   const statement = { principals: [principal], actions: ['sqs:SendMessage'], resources: [queue.queueArn], conditions };
   queue.addToResourcePolicy(new iam.PolicyStatement(statement));
   queue.encryptionMasterKey?.grant(principal, 'kms:Decrypt', 'kms:GenerateDataKey*');
+}
+
+/**
+ * Allows only the queues with these ARNs to have `queue` as their dead-letter queue. SQS itself moves their messages, so the denial in
+ * the queue's policy does not stop them. A queue of another app, and one that has such a setting, stay as they are.
+ */
+export function admitQueues(queue: sqs.IQueue, arns: string[], fail: (problem: string) => never): void {
+  const resource = queue.node.defaultChild;
+  if (!(resource instanceof sqs.CfnQueue) || resource.redriveAllowPolicy) {
+    if (arns.length) fail("senderQueues cannot change another app's queue, or one that has a redriveAllowPolicy; allow them there");
+    return;
+  }
+  if (arns.length > MAX_SOURCE_QUEUES || arns.some((arn) => !Token.isUnresolved(arn) && arn.split(':')[2] !== 'sqs')) {
+    fail(`senderQueues must be the ARNs of at most ${MAX_SOURCE_QUEUES} queues, not their names or URLs`);
+  }
+  resource.redriveAllowPolicy = arns.length ? { redrivePermission: 'byQueue', sourceQueueArns: arns } : { redrivePermission: 'denyAll' };
 }
 
 /** Replaces the ARN of each role of this stack with the role. */

@@ -133,6 +133,27 @@ test('a queue with a key has alarms on what its topic and its rule cannot delive
   template.hasResourceProperties('AWS::CloudWatch::Alarm', { MetricName: 'FailedInvocations' });
 });
 
+test('a queue is the dead-letter queue only of senderQueues', () => {
+  const returns = 'arn:aws:sqs:us-east-1:123456789012:returns';
+  const own = (stack: Stack, props: sqs.QueueProps = {}) => {
+    const retentionPeriod = Duration.days(14);
+    const deadLetterQueue = { queue: new sqs.Queue(stack, 'Dead', { retentionPeriod }), maxReceiveCount: 1000 };
+    return new sqs.Queue(stack, 'Queue', { retentionPeriod, deadLetterQueue, ...props });
+  };
+  const policy = (props: (stack: Stack) => Partial<ConsumerProps>) => {
+    const { stack, consumer } = shop();
+    return stack.resolve((consumer(props(stack)).queue.node.defaultChild as sqs.CfnQueue).redriveAllowPolicy);
+  };
+  const redriveAllowPolicy = { redrivePermission: sqs.RedrivePermission.ALLOW_ALL };
+
+  deepEqual(policy(() => ({})), { redrivePermission: 'denyAll' });
+  deepEqual(policy((stack) => ({ queue: own(stack), senders: [] })), { redrivePermission: 'denyAll' });
+  deepEqual(policy(() => ({ senderQueues: [returns] })), { redrivePermission: 'byQueue', sourceQueueArns: [returns] });
+  deepEqual(policy((stack) => ({ queue: own(stack, { redriveAllowPolicy }), senders: [] })), redriveAllowPolicy);
+  throws(() => policy((stack) => ({ queue: own(stack, { redriveAllowPolicy }), senderQueues: [returns] })), /allow them there/);
+  throws(() => policy(() => ({ senderQueues: ['returns'] })), /ARNs of at most 10 queues/);
+});
+
 test('senders and filters that cannot work are refused', () => {
   const refuses = (props: (stack: Stack) => Partial<ConsumerProps>, message: RegExp) => {
     const { stack, consumer } = shop();

@@ -54,6 +54,7 @@ def _translate(address: str, kind: str, has: Json, resources: Json) -> Iterator[
                 "MessageRetentionPeriod": has["message_retention_seconds"],
                 "MaximumMessageSize": has["max_message_size"],
                 "RedrivePolicy": _json(has["redrive_policy"]),
+                "RedriveAllowPolicy": _json(has["redrive_allow_policy"]),
             }
             order = _same(has, "deduplication_scope", "fifo_throughput_limit") if has["fifo_queue"] else {}
             yield "", "SQS::Queue", queue | order

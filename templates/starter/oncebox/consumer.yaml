@@ -64,6 +64,12 @@ Parameters:
     Default: ''
     AllowedPattern: '|\s*arn:[^:]+:sns:.+'
     ConstraintDescription: must be ARNs of topics, not their names
+  SenderQueues:
+    Type: CommaDelimitedList
+    Description: The ARNs of up to 10 queues that can have this consumer's queue as their dead-letter queue.
+    Default: ''
+    AllowedPattern: '|\s*arn:[^:]+:sqs:.+'
+    ConstraintDescription: must be ARNs of queues, not their names or URLs
   QueueName:
     Type: String
     Description: A fixed name for the queue, so that Routes of outbox.yaml can name it. Setting or changing it later replaces the queue.
@@ -158,6 +164,7 @@ Conditions:
   RuleNamesBus: !Not [!Equals [!Select [2, !Split ['/', !Join ['', [!Select [0, !Ref SenderRules], '//']]]], '']]
   AdmitsBuckets: !Not [!Equals [!Select [0, !Ref SenderBuckets], '']]
   AdmitsTopics: !Not [!Equals [!Select [0, !Ref SenderTopics], '']]
+  AdmitsQueues: !Not [!Equals [!Select [0, !Ref SenderQueues], '']]
   MakesCalls: !Not [!Equals [!Ref PendingCallsTable, '']]
   EmitsEvents: !Not [!Equals [!Select [0, !Ref Emits], '']]
   HasTopic: !Not [!Equals [!Ref Topic, none]]
@@ -203,6 +210,8 @@ Resources:
       # 14 days and 1000 deliveries are the limits of SQS. The consumer gives up earlier, after 48 hours.
       MessageRetentionPeriod: 1209600
       RedrivePolicy: { deadLetterTargetArn: !GetAtt Dlq.Arn, maxReceiveCount: 1000 }
+      # SQS itself moves another queue's dead letters, so the Deny of QueuePolicy does not stop them.
+      RedriveAllowPolicy: !If [AdmitsQueues, { redrivePermission: byQueue, sourceQueueArns: !Ref SenderQueues }, { redrivePermission: denyAll }]
       MaximumMessageSize: 1048576
       SqsManagedSseEnabled: !If [HasKey, false, true]
       KmsMasterKeyId: !If [HasOwnKey, !Ref KmsKey, !If [SharesKey, !Select [8, !Ref Shared], !Ref AWS::NoValue]]
@@ -263,6 +272,7 @@ Resources:
       DelaySeconds: !Ref DelaySeconds
       MessageRetentionPeriod: 1209600
       RedrivePolicy: { deadLetterTargetArn: !GetAtt FifoDlq.Arn, maxReceiveCount: 1000 }
+      RedriveAllowPolicy: !If [AdmitsQueues, { redrivePermission: byQueue, sourceQueueArns: !Ref SenderQueues }, { redrivePermission: denyAll }]
       MaximumMessageSize: 1048576
       SqsManagedSseEnabled: !If [HasKey, false, true]
       KmsMasterKeyId: !If [HasOwnKey, !Ref KmsKey, !If [SharesKey, !Select [8, !Ref Shared], !Ref AWS::NoValue]]

@@ -13,6 +13,7 @@ resource "aws_sqs_queue" "fifo" {
   message_retention_seconds  = local.retention_days * 86400
   max_message_size           = local.max_message_size
   redrive_policy             = jsonencode({ deadLetterTargetArn = aws_sqs_queue.fifo_dlq[0].arn, maxReceiveCount = local.max_receive_count })
+  redrive_allow_policy       = local.redrive_allow_policy
   kms_master_key_id          = local.queue_key
   sqs_managed_sse_enabled    = local.queue_key == null ? true : null
   policy                     = local.queue_policies.fifo

@@ -60,6 +60,13 @@ locals {
     fifo = local.admit.fifo
   } : queue => jsonencode({ Version = "2012-10-17", Statement = concat(allowed, local.denials) }) }
 
+  # SQS itself moves another queue's dead letters, so the denial above does not stop them.
+  redrive_allow_policy = (
+    length(var.sender_queues) > 0
+    ? jsonencode({ redrivePermission = "byQueue", sourceQueueArns = var.sender_queues })
+    : jsonencode({ redrivePermission = "denyAll" })
+  )
+
   queue_arns = concat([aws_sqs_queue.this.arn], aws_sqs_queue.fifo[*].arn)
 }
 

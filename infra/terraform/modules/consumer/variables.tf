@@ -142,6 +142,18 @@ variable "sender_topics" {
   }
 }
 
+variable "sender_queues" {
+  description = "The ARNs of up to 10 queues that can have this consumer's queue as their dead-letter queue."
+  type        = list(string)
+  default     = []
+  nullable    = false
+
+  validation {
+    condition     = length(var.sender_queues) <= 10 && alltrue([for arn in var.sender_queues : can(regex("^arn:[^:]+:sqs:", arn))])
+    error_message = "sender_queues must be the ARNs of at most 10 queues, not their names or URLs."
+  }
+}
+
 variable "emits" {
   description = "The aggregate types of the events that handlers emit, such as `[\"Order\"]`. It needs `outbox`."
   type        = list(string)

@@ -65,6 +65,7 @@ const shipping = new Consumer(stack, 'Shipping', {
   deliveryDelay: Duration.seconds(60),
   maxConcurrency: 5,
   filterPolicy: { event_type: ['OrderPaid'], tenant: [{ prefix: 'eu-' }] },
+  senderQueues: ['arn:aws:sqs:us-east-1:000000000000:returns'],
   ...(!fifo && {
     batchSize: 50,
     batchingWindow: Duration.seconds(2),

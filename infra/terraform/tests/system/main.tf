@@ -122,6 +122,7 @@ module "shipping" {
   sender_rules   = ["arn:aws:events:us-east-1:000000000000:rule/carriers/scans"]
   sender_buckets = ["arn:aws:s3:::labels"]
   sender_topics  = ["arn:aws:sns:us-east-1:000000000000:customs"]
+  sender_queues  = ["arn:aws:sqs:us-east-1:000000000000:returns"]
 
   queue_name                 = "shop-shipping"
   delay_seconds              = 60

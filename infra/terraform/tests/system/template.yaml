@@ -93,6 +93,7 @@ Resources:
         SenderRules: arn:aws:events:us-east-1:000000000000:rule/carriers/scans
         SenderBuckets: arn:aws:s3:::labels
         SenderTopics: arn:aws:sns:us-east-1:000000000000:customs
+        SenderQueues: arn:aws:sqs:us-east-1:000000000000:returns
         DelaySeconds: 60
         BatchSize: 50
         BatchingWindow: 2
