@@ -158,7 +158,7 @@ lint-rust: ## check the format of the Rust sources, and run clippy
 	python3 infra/lint/rust_check.py clippy
 
 .PHONY: lint-scripts
-lint-scripts: infra/lint/node_modules/.package-lock.json ## run ruff and mypy on Python and oxlint on TypeScript and JavaScript, and look for circles in the library's imports
+lint-scripts: infra/lint/node_modules/.package-lock.json ## run ruff and mypy on Python and oxlint on TypeScript and JavaScript, and look for circles of imports
 	$(VENV) lint
 	.local/lint/bin/ruff check
 	.local/lint/bin/python infra/lint/types_check.py

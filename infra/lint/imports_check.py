@@ -1,4 +1,4 @@
-"""Fails if modules of the library, or of the test kit, import each other.
+"""Fails if modules of the library, the test kit, the CLI or the CDK constructs import each other.
 
 Every `use` and every path in the code counts as an import of the file that defines the name, whatever re-exports it. Within each
 folder, the files and subfolders must then import each other in one direction only. Comments and unit tests do not count.
@@ -11,8 +11,10 @@ from collections.abc import Iterator
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
-SHARED = Path(__file__).resolve().parents[2] / "shared"
-CRATES = ("oncebox", "oncebox-testing")
+ROOT = Path(__file__).resolve().parents[2]
+SOURCES = ("shared/oncebox/src", "shared/oncebox-testing/src", "infra/cli/src", "infra/cdk/lib")
+# A command of the CLI has its options in `mod.rs`, which the other files of its folder can import.
+ALLOWS_PARENTS = "infra/cli/src"
 
 # The names of a path from the crate's root, such as ("outbox", "commit").
 Names = tuple[str, ...]
@@ -49,7 +51,7 @@ class Crate:
         self.paths: dict[Names, list[Names]] = {}
         self.scopes: dict[Names, dict[str, Names]] = {}
         for file in sorted(source.rglob("*.rs")):
-            module = tuple(name for name in file.relative_to(source).with_suffix("").parts if name not in ("lib", "mod"))
+            module = tuple(name for name in file.relative_to(source).with_suffix("").parts if name not in ("lib", "main", "mod"))
             code = code_of(file)
             used = [entry for tree in USE.findall(code) for entry in used_names(tree)]
             self.scopes[module] = {name: path for name, path in used if name != "*" and path != ("self", name)}
@@ -76,15 +78,24 @@ class Crate:
         for module, paths in self.paths.items():
             for path in paths:
                 home = self.home(module, path)
-                if home != module and module[-1:] != ("tests",):
+                if home != module and "tests" not in module:
                     yield module, home, path
 
 
-def circles(source: Path) -> Iterator[list[str]]:
+def typescript_imports(source: Path) -> Iterator[tuple[Names, Names, Names]]:
+    """Returns the same as `Crate.imports`, for a flat folder. An import of a type counts too."""
+    for file in source.glob("*.ts"):
+        for name in re.findall(r"from '\./([\w-]+)'", file.read_text()):
+            yield (file.stem,), (name,), (name,)
+
+
+def circles(source: Path, *, allows_parents: bool = False) -> Iterator[list[str]]:
     """Returns circles as one line for each import, until the imports that remain have none."""
     # The reasons for which a file or folder imports a sibling. A folder's own `mod.rs` is a sibling of its files.
     reasons: dict[Names, dict[Names, set[str]]] = defaultdict(lambda: defaultdict(set))
-    for module, home, path in Crate(source).imports():
+    for module, home, path in (*Crate(source).imports(), *typescript_imports(source)):
+        if allows_parents and module[: len(home)] == home:
+            continue
         depth = next(depth for depth in range(1, len(module + home) + 1) if module[:depth] != home[:depth])
         reasons[module[:depth]][home[:depth]].add(f"{shown(module)} uses {'::'.join(path)}")
     while True:
@@ -104,9 +115,9 @@ def shown(module: Names) -> str:
 
 
 def main() -> int:
-    found = [(crate, circle) for crate in CRATES for circle in circles(SHARED / crate / "src")]
-    for crate, circle in found:
-        print(f"These modules of {crate} import each other. Move what they share to a module below them.", *circle, sep="\n  ")
+    found = [(source, circle) for source in SOURCES for circle in circles(ROOT / source, allows_parents=source == ALLOWS_PARENTS)]
+    for source, circle in found:
+        print(f"These modules of {source} import each other. Move what they share to a module below them.", *circle, sep="\n  ")
     return int(bool(found))
 
 

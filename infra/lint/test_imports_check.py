@@ -31,6 +31,10 @@ class Circles(unittest.TestCase):
         files = {"a/mod.rs": "", "a/high.rs": "use crate::b::B;", "a/low.rs": "", "b.rs": "use crate::a::low::Low;"}
         self.assertEqual(steps(files), [{"a -> b", "b -> a"}])
 
+    def test_typescript_has_a_circle_through_an_import_of_a_type(self):
+        files = {"a.ts": "import { b } from './b';", "b.ts": "import type {\n  A,\n} from './a';"}
+        self.assertEqual(steps(files), [{"a -> b", "b -> a"}])
+
     def test_comments_tests_and_visibility_do_not_count(self):
         not_imports = """/// See [`crate::a::A`].
 pub(in crate::a) const TEXT: &str = "crate::a::A";

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal, Write};
 use std::process::Command;
 
 use crate::commands::operator::Operator;
-use crate::commands::quarantine::edit::read_body;
+use crate::commands::quarantine::body::read_body;
 use crate::failure::Failure;
 use crate::layout::for_stderr;
 use crate::text::{Text, text};

@@ -1,4 +1,7 @@
-//! Checks the new body of a message, because an edit keeps no copy of the old one.
+//! Reads the new body of a message, and checks it, because an edit keeps no copy of the old one.
+
+use std::fs;
+use std::path::Path;
 
 use oncebox::quarantine::QuarantinedMessage;
 use serde::de::IgnoredAny;
@@ -9,6 +12,16 @@ use crate::text::text;
 
 /// The largest message with its attributes that any queue accepts. Source: `SendMessage` in the SQS API reference.
 const MAX_BYTES: usize = 1024 * 1024;
+
+/// Reads the file with a new body. It is in UTF-8, or in the encoding that its byte order mark names.
+pub(crate) fn read_body(file: &Path) -> Result<String, Failure> {
+    let bytes = fs::read(file).map_err(|error| Failure::Usage(text!("could not read {}: {error}", file.display())))?;
+    let (body, _, has_errors) = encoding_rs::UTF_8.decode(&bytes);
+    if has_errors {
+        return Err(Failure::Usage(text!("the new body is neither UTF-8 nor UTF-16; save it as UTF-8")));
+    }
+    Ok(body.into_owned())
+}
 
 /// Refuses an edited message that is blank, or that no redrive could send.
 pub(super) fn check(QuarantinedMessage { body, attributes, .. }: &QuarantinedMessage) -> Result<(), Failure> {

@@ -1,7 +1,6 @@
 //! Corrects the body or the attributes of a message.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -10,7 +9,7 @@ use oncebox::operations::{CallState, PendingCall, PendingCalls, Quarantine, Summ
 use oncebox::quarantine::QuarantinedMessage;
 use oncebox::time::Deadline;
 
-use super::body;
+use super::body::{self, read_body};
 use super::done::Done;
 use super::message::{TIMEOUT, not_in_quarantine, pending_call};
 use super::origin::owners;
@@ -151,16 +150,6 @@ fn question(original: &QuarantinedMessage, edited: &QuarantinedMessage) -> Strin
     } else {
         format!("Replace the body in quarantine, {}, with the new one?", count(original.body.len(), "byte"))
     }
-}
-
-/// Reads the file with a new body. It is in UTF-8, or in the encoding that its byte order mark names.
-pub(crate) fn read_body(file: &Path) -> Result<String, Failure> {
-    let bytes = fs::read(file).map_err(|error| Failure::Usage(text!("could not read {}: {error}", file.display())))?;
-    let (body, _, has_errors) = encoding_rs::UTF_8.decode(&bytes);
-    if has_errors {
-        return Err(Failure::Usage(text!("the new body is neither UTF-8 nor UTF-16; save it as UTF-8")));
-    }
-    Ok(body.into_owned())
 }
 
 /// Returns the call of a message, unless `body` is known to be the same event. With another id, the event would call again,

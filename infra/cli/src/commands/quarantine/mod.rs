@@ -1,7 +1,7 @@
 //! Messages that need a person: list, show, edit, redrive, discard and resolve.
 
 pub(crate) mod act;
-mod body;
+pub(crate) mod body;
 pub(crate) mod done;
 pub(crate) mod edit;
 pub(crate) mod filter;

@@ -10,8 +10,8 @@ use oncebox::http::Response;
 use oncebox::operations::{Entry, PendingCall, PendingCalls, Quarantine, Resolution};
 use oncebox::time::Deadline;
 
+use super::body::read_body;
 use super::done::{Done, Outcome};
-use super::edit::read_body;
 use super::message::{TIMEOUT, pending_call, redrive, replay_for};
 use super::origin::check_origin;
 use super::overtaken::OrderCheck;

@@ -19,6 +19,7 @@ use oncebox::operations::{Entry, Quarantine};
 use oncebox::time::Deadline;
 
 use self::consumers::Consumers;
+use self::removed::{DISCARDED_BEFORE, not_yet};
 use self::unfinished::Unfinished;
 use super::done::{Done, EventName, Outcome, Warnings};
 use super::message::{CHANGED, NO_HANDLER_RUNS, TIMEOUT};
@@ -35,7 +36,6 @@ use crate::tables::quarantined::Case;
 use crate::text::{Text, text};
 use crate::wording::count;
 
-const DISCARDED_BEFORE: &str = "the event already has a final discard, so check whether someone has applied it by hand";
 const EDITED: &str = "the message was edited, so other copies of its event can differ from it; correct the message and \
                       redrive it, or follow docs/operations.md#a-final-discard-is-refused";
 
@@ -116,13 +116,6 @@ pub(crate) fn question(messages: usize) -> String {
         "A final discard cannot be undone. Remove {}, and let no later copy be applied?",
         count(messages, "message")
     )
-}
-
-/// Completes the error of an event that is not in quarantine.
-fn not_yet(error: impl Into<Text>) -> Text {
-    error.into()
-        + "; if the event is still retried, do not apply it by hand yet; wait for the end of its retry window, or let its \
-           handler reject it, as in docs/operations.md#discard-an-event-that-is-still-retried"
 }
 
 impl<'a> Discard<'a> {

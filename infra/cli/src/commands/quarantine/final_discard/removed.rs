@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{DISCARDED_BEFORE, calls, not_yet};
+use super::calls;
 use crate::aws::Aws;
 use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
@@ -11,7 +11,10 @@ use crate::tables::audit;
 use crate::tables::inbox;
 use crate::tables::quarantined::Case;
 use crate::tables::reader::Reader;
-use crate::text::text;
+use crate::text::{Text, text};
+
+pub(super) const DISCARDED_BEFORE: &str =
+    "the event already has a final discard, so check whether someone has applied it by hand";
 
 /// Where a message has been in quarantine.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,4 +109,11 @@ fn not_final(system: &System, function: &Function, key: &str) -> Failure {
          keeps the event, and you have not applied it by hand, send it again with "
     );
     Failure::Failed(not_yet(problem + replay.in_backticks() + ", and use --final if it returns to quarantine"))
+}
+
+/// Completes the error of an event that is not in quarantine.
+pub(super) fn not_yet(error: impl Into<Text>) -> Text {
+    error.into()
+        + "; if the event is still retried, do not apply it by hand yet; wait for the end of its retry window, or let its \
+           handler reject it, as in docs/operations.md#discard-an-event-that-is-still-retried"
 }
