@@ -18,6 +18,7 @@ use crate::failure::Failure;
 use crate::shell::{Options, Suggest, quoted};
 use crate::tables::audit;
 use crate::tables::entity::{Entity, split};
+use crate::tables::entity_types::note_mistyped;
 use crate::tables::timers::{self, CHANGED, MAX_DELAY, USUAL_DELAY, Verb, Waiting};
 use crate::text::{Text, text};
 use crate::wording;
@@ -89,6 +90,9 @@ pub(crate) async fn list(aws: &Aws, system: &System, entity: Option<&Entity>, li
         Some(entity) => timers::of_entity(aws, system, entity, usize::MAX, &BTreeSet::new()).await,
         None => timers::soonest(aws, system, limit.saturating_add(1)).await,
     };
+    if let Some(entity) = entity.filter(|_| found.is_empty()) {
+        note_mistyped(aws, system, entity).await;
+    }
     let timers: Vec<Shown> = found.iter().take(limit).map(|one| Shown::new(&one.timer, aws.database.now())).collect();
     Ok(List { has_more: found.len() > limit, next: advice(&timers, &system.scope), timers })
 }

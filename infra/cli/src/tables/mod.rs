@@ -4,6 +4,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod entity;
+pub(crate) mod entity_types;
 pub(crate) mod existing_keys;
 pub(crate) mod inbox;
 pub(crate) mod kept_events;

@@ -11,6 +11,8 @@ use oncebox::dynamodb::{Item, StoreError};
 use oncebox::event::Envelope;
 use oncebox::operations::StoredEvent;
 
+use super::entity::split;
+use super::entity_types::MAX_TYPES;
 use super::reader::{Reader, estimated_rows};
 use crate::aws::Aws;
 use crate::aws::gaps::Weight;
@@ -24,8 +26,6 @@ use crate::text::{Text, text};
 pub(crate) const MAX_SCANNED: usize = 20_000;
 /// Rows that one search returns. An entity can have any number of events.
 pub(crate) const MAX_ROWS: usize = 50;
-/// Aggregate types with which an entity is looked up.
-const MAX_TYPES: usize = 100;
 /// Caused events that a scan remembers.
 const MAX_EFFECTS: usize = 50_000;
 
@@ -77,7 +77,9 @@ pub(crate) struct Search<'a> {
     system: &'a System,
     connections: &'a Connections,
     text: &'a str,
-    types: BTreeSet<String>,
+    pub(crate) types: BTreeSet<String>,
+    /// For `TYPE#ID`, the types of the scanned rows that have this id.
+    pub(crate) types_with_id: BTreeSet<String>,
     effects: Vec<Effect<'a>>,
     pub(crate) rows: Vec<Row>,
     /// The tables whose scan has ended at the cap.
@@ -95,8 +97,9 @@ struct Effect<'a> {
 
 impl<'a> Search<'a> {
     pub(crate) async fn run(aws: &'a Aws, system: &'a System, connections: &'a Connections, text: &'a str) -> Self {
-        let (types, (effects, rows, capped, left_out)) = (connections.publishing.aggregate_types(), Default::default());
-        let mut search = Self { aws, system, connections, text, types, effects, rows, capped, left_out };
+        let types = connections.publishing.aggregate_types();
+        let (types_with_id, effects, rows, capped, left_out) = Default::default();
+        let mut search = Self { aws, system, connections, text, types, types_with_id, effects, rows, capped, left_out };
         for outbox in connections.outboxes.iter().filter(|outbox| outbox.is_selected || outbox.keep_days > 0) {
             if let Err(error) = search.table(&outbox.table).await {
                 search.note_failure(outbox, error);
@@ -198,7 +201,10 @@ impl<'a> Search<'a> {
     }
 
     fn inspect(&mut self, table: &'a str, row: Row) {
-        let (kind, _) = row.event.aggregate.split_once('#').unwrap_or_default();
+        let (kind, id) = split(&row.event.aggregate);
+        if id == split(self.text).1 {
+            self.types_with_id.insert(kind.to_owned());
+        }
         if self.types.len() < MAX_TYPES {
             self.types.insert(kind.to_owned());
         }

@@ -21,6 +21,7 @@ mod incidents;
 mod invocations;
 mod layout;
 mod misplaced;
+mod mistyped;
 mod overtaken;
 mod page;
 #[allow(dead_code, unreachable_pub, reason = "it includes a sample of the manual")]

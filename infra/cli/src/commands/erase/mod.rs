@@ -24,6 +24,7 @@ use crate::progress::{self, Interruption};
 use crate::shell::Suggest;
 use crate::tables::audit;
 use crate::tables::entity::{Entity, split};
+use crate::tables::entity_types::note_mistyped;
 use crate::tables::timers::{self, Verb, Waiting};
 use crate::text::{Text, text};
 use crate::wording::{self, count};
@@ -174,6 +175,9 @@ impl Eraser<'_> {
             aws.gaps.note(self.find_calls(table, &mut plan).await);
         }
         plan.kinds.remove("");
+        if plan.kinds.is_empty() {
+            note_mistyped(aws, system, entity).await;
+        }
         if plan.kinds.len() > 1 {
             let names: Vec<String> = plan.kinds.iter().map(|kind| format!("{kind}#{}", entity.id)).collect();
             return Err(Failure::Usage(text!("several entities have this id; type one of {}", names.join(", "))));

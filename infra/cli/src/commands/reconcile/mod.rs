@@ -26,6 +26,7 @@ use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::subscriptions::Reach;
 use crate::deployment::system::{Function, System};
 use crate::failure::Failure;
+use crate::invocations::handled_types;
 use crate::invocations::invoker::Invoker;
 use crate::judge::Judge;
 use crate::tables::kept_events::KeptEvents;
@@ -94,6 +95,7 @@ pub(crate) async fn run(aws: &Aws, system: &System, events: &Events, limit: usiz
         }
     }
     reading.explain_nothing(events, &tally.comparison);
+    reading.check_type(events).await;
     Ok(tally.finish(events).await)
 }
 
@@ -149,6 +151,21 @@ impl<'a> Reading<'a> {
             *seen = (*seen).max(Seen::Unselected);
         }
         Ok(OutboxRetention::new(outbox, kept.ages))
+    }
+
+    /// Notes a type that can be mistyped, because it has selected nothing, and no consumer lists it as handled.
+    async fn check_type(&self, events: &Events) {
+        let Some(event_type) = events.event_type.as_ref().filter(|_| self.seen < Seen::OfLastMinute) else { return };
+        for consumer in self.system.consumers().filter(|consumer| !consumer.is_other_language) {
+            let listed = handled_types::list(self.aws, Some(self.invoker), consumer).await;
+            if listed.ok().flatten().is_some_and(|handlers| handlers.types.contains(event_type)) {
+                return;
+            }
+        }
+        self.aws.gaps.add(format!(
+            "no selected event has the type {event_type}, and no consumer lists a handler for it; check its spelling, also for \
+             upper and lower case"
+        ));
     }
 
     /// Says why nothing was compared, if that can hide a loss.

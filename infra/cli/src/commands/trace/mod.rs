@@ -9,6 +9,7 @@
 
 mod capped;
 mod delivery;
+mod mistyped;
 mod publication;
 mod remedy;
 mod search;
@@ -58,6 +59,7 @@ pub(crate) async fn run(aws: &Aws, system: &System, text: &str) -> Trace {
     let tracer =
         Tracer { aws, system, connections, judge, unproven: Unproven::default(), order: OrderCheck::new(aws, system) };
     let mut trace = tracer.story(text, &outbox).await;
+    mistyped::check(aws, system, &outbox, &mut trace).await;
     // A pasted id often has spaces around it, but an id can also have its own.
     if trace.is_empty() && !["", text].contains(&text.trim()) {
         return Box::pin(run(aws, system, text.trim())).await;
@@ -80,9 +82,11 @@ pub(crate) async fn run(aws: &Aws, system: &System, text: &str) -> Trace {
         |one: &Outbox| one.is_selected && !has_all_rows || outbox.rows.iter().any(|row| row.table == one.table);
     trace.left_out =
         connections.left_out(system, is_about).into_iter().map(Text::from).chain(outbox.left_out.clone()).collect();
-    let is_hidden = capped::note(aws, system, connections, &outbox, &mut trace);
-    if trace.is_empty() {
-        tracer.explain_empty(&mut trace, is_hidden);
+    if !trace.is_empty() || trace.same_id.is_empty() {
+        let is_hidden = capped::note(aws, system, connections, &outbox, &mut trace);
+        if trace.is_empty() {
+            tracer.explain_empty(&mut trace, is_hidden);
+        }
     }
     let cut_off = repair::cut_off(system, connections);
     trace.has_cut_off_consumer = !cut_off.is_empty();
@@ -116,8 +120,11 @@ impl Tracer<'_> {
             Some(event) if outbox.has_event() => self.single(text, event, Vec::new()),
             Some(event) => self.single(text, event, self.events(rows.into_iter().map(Lead::of_row).collect()).await),
             None => {
-                self.entity(text, search::find(self.aws, self.system, &self.connections.publishing, text, rows).await)
-                    .await
+                let (leads, types) =
+                    search::find(self.aws, self.system, &self.connections.publishing, text, rows).await;
+                let mut trace = self.entity(text, leads).await;
+                trace.quarantined_types = types;
+                trace
             }
         }
     }

@@ -90,26 +90,41 @@ pub(super) fn id_in(key: &str) -> &str {
 }
 
 /// Finds events by the id of their entity, or by an id whose source is unknown. Each event appears once. `publishing` has the
-/// routes, which name the types of entities.
-pub(super) async fn find(aws: &Aws, system: &System, publishing: &System, text: &str, rows: Vec<Row>) -> Vec<Lead> {
-    let has_type = rows.iter().any(|row| row.event.aggregate == text)
-        || text.split_once('#').is_some_and(|(kind, _)| publishing.aggregate_types().contains(kind));
-    let leads = find_id(aws, system, if has_type { id_in(text) } else { text }, rows).await;
-    match text.split_once('#').filter(|_| leads.is_empty() && !has_type) {
-        // No route need name the type of an entity, least of all that of another service's.
-        Some((kind, id)) => {
-            let is_of_entity = |lead: &Lead| lead.aggregate == id && ["", kind].contains(&&*lead.aggregate_type);
-            let (of_entity, others): (Vec<_>, Vec<_>) =
-                find_id(aws, system, id, Vec::new()).await.into_iter().partition(is_of_entity);
-            if !of_entity.is_empty() {
-                return of_entity;
-            }
-            // The text can also be the key of an event that only a log knows, which has no sources.
-            let logged = others.into_iter().filter(|lead| lead.id == id && lead.key.is_none());
-            logged.map(|lead| Lead { key: Some(text.to_owned()), target: text.to_owned(), ..lead }).collect()
+/// routes, which name the types of entities. For `TYPE#ID`, this also returns the types that have the id in quarantine.
+pub(super) async fn find(
+    aws: &Aws,
+    system: &System,
+    publishing: &System,
+    text: &str,
+    rows: Vec<Row>,
+) -> (Vec<Lead>, BTreeSet<String>) {
+    let Some((kind, id)) = text.split_once('#') else {
+        return (find_id(aws, system, text, rows).await, BTreeSet::new());
+    };
+    let has_type = rows.iter().any(|row| row.event.aggregate == text) || publishing.aggregate_types().contains(kind);
+    if !has_type {
+        let leads = find_id(aws, system, text, rows.clone()).await;
+        if leads.iter().any(|lead| lead.row.as_ref().is_none_or(|row| row.is_of(text))) {
+            return (leads, BTreeSet::new());
         }
-        None => leads,
     }
+
+    let leads = find_id(aws, system, id, rows).await;
+    let typed = leads.iter().filter(|lead| lead.aggregate == id && !lead.aggregate_type.is_empty());
+    let types = typed.map(|lead| lead.aggregate_type.clone()).collect();
+    if has_type {
+        return (leads, types);
+    }
+    // No route need name the type of an entity, least of all that of another service's.
+    let is_of_entity =
+        |lead: &Lead| lead.row.is_some() || lead.aggregate == id && ["", kind].contains(&&*lead.aggregate_type);
+    let (of_entity, others): (Vec<_>, Vec<_>) = leads.into_iter().partition(is_of_entity);
+    if !of_entity.is_empty() {
+        return (of_entity, types);
+    }
+    // The text can also be the key of an event that only a log knows, which has no sources.
+    let logged = others.into_iter().filter(|lead| lead.id == id && lead.key.is_none());
+    (logged.map(|lead| Lead { key: Some(text.to_owned()), target: text.to_owned(), ..lead }).collect(), types)
 }
 
 async fn find_id(aws: &Aws, system: &System, id: &str, rows: Vec<Row>) -> Vec<Lead> {

@@ -32,6 +32,12 @@ pub(crate) struct Trace {
     pub(crate) timers: Vec<Shown>,
     /// What people did to the timers and the payload of an entity. An action can have failed after it was recorded.
     pub(crate) actions: Vec<Action>,
+    /// If no row has the searched `TYPE#ID`: the entities of other types that have its id.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) same_id: Vec<String>,
+    /// The types that have the id of the searched `TYPE#ID` in quarantine.
+    #[serde(skip)]
+    pub(super) quarantined_types: BTreeSet<String>,
     /// What the system does not store, and the setting that changes this.
     pub(crate) limits: Vec<Text>,
     /// The subscribers and sources that were not checked. They do not change the exit status.

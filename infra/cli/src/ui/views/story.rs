@@ -20,6 +20,8 @@ pub(crate) fn page(trace: &Trace, scope: &Options, is_whole: bool, allow_writes:
         (Tone::Bad, trace.ending())
     } else if !trace.warnings.is_empty() || !trace.further_checks.is_empty() {
         (Tone::Warning, trace.ending())
+    } else if !is_whole && trace.story.is_empty() {
+        (Tone::Neutral, "No event was found in what could be read".to_owned())
     } else if !is_whole {
         (Tone::Neutral, "No problem in what could be read".to_owned())
     } else {
@@ -30,6 +32,7 @@ pub(crate) fn page(trace: &Trace, scope: &Options, is_whole: bool, allow_writes:
         (banner(tone, &ending, html! {
             @for warning in &trace.warnings { p { "Warning: " (printable(&warning.to_string())) } }
             @for limit in &trace.limits { p { (limit) } }
+            @for entity in &trace.same_id { p { "Another entity has that id: " (trace_link(entity)) } }
             @for one in &trace.left_out { p { "Left out: " (printable(one)) } }
             @for caution in &trace.before_replay { (next_steps(&[text!("Before a replay: ") + caution])) }
             (conditional(&trace.conditional))
