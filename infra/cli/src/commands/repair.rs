@@ -81,8 +81,7 @@ pub(crate) fn resume(consumer: &str, is_restored: bool, scope: &Options) -> Vec<
 
 /// Returns what a person must check before a doubtful event is sent.
 pub(crate) fn check(doubt: &Doubt) -> String {
-    const CATCH_UP: &str =
-        "if the consumer is new, let it catch up as in docs/how-to/replay.md, or leave such events out with --from";
+    const CATCH_UP: &str = "if the consumer is new, replay with --catch-up as in docs/how-to/replay.md, or leave such events out with --from";
     match doubt {
         Doubt::UnreadSubscription | Doubt::UnevaluatedFilter => {
             "compare the event with the subscription's filter".into()
@@ -93,9 +92,12 @@ pub(crate) fn check(doubt: &Doubt) -> String {
         Doubt::OlderThan(_) => {
             format!("check in the consumer's data whether old code or an earlier inbox has applied it; {CATCH_UP}")
         }
+        Doubt::OlderThanWindow => {
+            "check in the consumer's data whether it was applied, or leave such events out with --from".into()
+        }
         Doubt::Moved(other) => {
             format!(
-                "if its handler has moved from {other} since then, send nothing, or the effect happens twice; otherwise check your data, and replay a lost event with --event and without --missing"
+                "if its handler has moved from {other} since then, send nothing, or the effect happens twice; otherwise check your data, and replay a lost event with --event and --consumer, and without --missing"
             )
         }
         Doubt::UnknownHandlers(other) => format!(

@@ -42,10 +42,28 @@ pub(crate) struct Judge<'a> {
     invoker: Option<&'a Invoker>,
     /// Whether events are sent because of its judgements.
     is_for_sending: bool,
-    is_queue_recreated: bool,
+    known_new: KnownNew,
     /// Those of each function, once a lookup has needed them. The lock lets one batch at a time read the tables.
     beginnings: Mutex<BTreeMap<String, Option<Beginnings>>>,
     former_handlers: FormerHandlers<'a>,
+}
+
+/// The parts of a consumer that the operator has declared to be new. That an event is older than they are is then no doubt.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum KnownNew {
+    Nothing,
+    Queue,
+    QueueAndTables,
+}
+
+impl KnownNew {
+    fn excuse(self, age: Age) -> Age {
+        match self {
+            Self::Nothing => age,
+            Self::Queue => Age { before_queue: false, ..age },
+            Self::QueueAndTables => Age { before_queue: false, before_inbox: false, before_quarantine: false, ..age },
+        }
+    }
 }
 
 /// An event that the consumer's dry run has not settled, and the place for its judgement.
@@ -70,15 +88,19 @@ impl<'a> Judge<'a> {
             connections,
             invoker,
             is_for_sending: false,
-            is_queue_recreated: false,
+            known_new: KnownNew::Nothing,
             beginnings: Mutex::default(),
             former_handlers,
         }
     }
 
-    /// Returns the judge of `replay --missing`. With `is_queue_recreated`, the operator has said that only the consumer's queue is new.
-    pub(crate) fn for_sending(self, is_queue_recreated: bool) -> Self {
-        Self { is_for_sending: true, is_queue_recreated, ..self }
+    /// Returns the judge of a replay that sends no event whose handler can have moved.
+    pub(crate) fn for_sending(self) -> Self {
+        Self { is_for_sending: true, ..self }
+    }
+
+    pub(crate) fn knowing(self, known_new: KnownNew) -> Self {
+        Self { known_new, ..self }
     }
 
     /// Judges events of one page. A table that cannot be read is a gap of the answer, and makes its events doubtful.
@@ -121,13 +143,14 @@ impl<'a> Judge<'a> {
         let is_own = outbox.is_selected || !outbox.is_foreign_to(consumer);
         let judge = async |Open { event, reach, answer, judgement }: &mut Open<'_>| {
             let age = beginnings.map(|beginnings| beginnings.age(consumer, event, aws.database.now()));
-            let age = age.map(|age| Age { before_queue: age.before_queue && !self.is_queue_recreated, ..age });
+            let age = age.map(|age| self.known_new.excuse(age));
             let records = aws.gaps.note(Records::read(aws, consumer, event, answer, partitions).await);
             **judgement = Judgement {
                 was_discarded: records.as_ref().is_some_and(|records| records.was_discarded),
                 was_edited: records.as_ref().is_some_and(|records| records.was_edited),
                 state: records
                     .map_or(State::Doubtful(Doubt::UnreadRecords), |records| decide(*reach, answer, &records, age)),
+                hides_new_queue: false,
                 answer: Some(answer.clone()),
                 // A new subscriber has many doubts about another service's events, and has lost nothing.
                 doubt_counts: is_own || age.is_none_or(|age| age.before_queue && !age.before_service),
@@ -152,7 +175,8 @@ impl<'a> Judge<'a> {
                     continue;
                 }
             }
-            *judgement = Judgement::new(State::Doubtful(doubt.clone()), Some(answer));
+            let hides_new_queue = judgement.state == State::Doubtful(Doubt::OlderThanQueue);
+            *judgement = Judgement { hides_new_queue, ..Judgement::new(State::Doubtful(doubt.clone()), Some(answer)) };
         }
     }
 }
@@ -213,7 +237,7 @@ fn doubt_of_records(answer: &Answer, records: &Records, age: Option<Age>) -> Opt
         (is_unread, Doubt::UnreadRecords),
         (age.before_inbox, Doubt::OlderThan("inbox table")),
         (age.before_quarantine, Doubt::OlderThan("quarantine table")),
-        (age.before_window || answer.verdict == Verdict::TooOld, Doubt::OlderThan("inbox window")),
+        (age.before_window || answer.verdict == Verdict::TooOld, Doubt::OlderThanWindow),
         (records.lacks_key, Doubt::NoKey),
         // An operator can lift this doubt for many events at once, so it must hide no other.
         (age.before_queue, Doubt::OlderThanQueue),

@@ -35,8 +35,9 @@ pub(crate) enum Doubt {
     Transformed,
     Edited,
     UnreadRecords,
-    /// The event is older than this part of the consumer's records.
+    /// The event is older than this table of the consumer.
     OlderThan(&'static str),
+    OlderThanWindow,
     /// The consumer's decoder gives the event its key, without which its records cannot be found.
     NoKey,
     /// This other consumer has applied or discarded the event, and no longer takes such events.
@@ -57,11 +58,13 @@ pub(crate) struct Judgement {
     /// What an operator has done with a message of the event, which another state or doubt can hide.
     pub(crate) was_discarded: bool,
     pub(crate) was_edited: bool,
+    /// Whether the doubt about a moved handler has replaced [`Doubt::OlderThanQueue`].
+    pub(crate) hides_new_queue: bool,
 }
 
 impl Judgement {
     pub(super) fn new(state: State, answer: Option<Answer>) -> Self {
-        Self { state, answer, doubt_counts: true, was_discarded: false, was_edited: false }
+        Self { state, answer, doubt_counts: true, was_discarded: false, was_edited: false, hides_new_queue: false }
     }
 
     /// Returns whether the event has a doubt that needs a person. If it is only unknown whether the event is for the consumer
@@ -102,6 +105,7 @@ impl Doubt {
             Self::Edited
             | Self::UnreadRecords
             | Self::OlderThan(_)
+            | Self::OlderThanWindow
             | Self::NoKey
             | Self::Moved(_)
             | Self::UnknownHandlers(_)
@@ -121,6 +125,7 @@ impl Doubt {
             Self::Edited => "an operator has edited it".into(),
             Self::UnreadRecords => "a queue or table of the consumer does not exist or cannot be read".into(),
             Self::OlderThan(part) => format!("it is older than the consumer's {part}"),
+            Self::OlderThanWindow => "it is older than the consumer's inbox window".into(),
             Self::NoKey => "its body is not a CloudEvent".into(),
             Self::Moved(other) => format!("{other} has handled it, and no longer takes such events"),
             Self::UnknownHandlers(other) => {

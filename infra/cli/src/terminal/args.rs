@@ -90,9 +90,9 @@ Examples:
   Repair a loss:
     oncebox replay --missing --consumer billing --aggregate 'Order#order-42'
   Let a new consumer catch up:
-    oncebox replay --consumer shipping --from 2026-12-17 --rate 500
+    oncebox replay --catch-up --consumer shipping --from 2026-12-17 --rate 500
   Read another service's events:
-    oncebox replay --consumer ledger --outbox shop-outbox --dry-run
+    oncebox replay --catch-up --consumer ledger --outbox shop-outbox --dry-run
   Plan the redo after a restore from a backup:
     oncebox replay --restore --dry-run
 

@@ -50,9 +50,7 @@ fn exceptions(replayed: &Replayed, screen: &mut Screen) {
     let title = if *only_missing { "NOT SENT" } else { "ALSO SENT" };
     screen.table(["CONSUMER", title, "EVENTS", "EXAMPLE"], cautions.iter().map(row));
     if !only_missing && !replayed.has_run && !cautions.is_empty() {
-        screen.line(
-            "These can have a second or an unwanted effect. Unless a new consumer is catching up, use --missing.",
-        );
+        screen.line("These can have a second or an unwanted effect.");
     }
     if *only_missing && cautions.iter().any(|one| one.result == "doubtful") {
         screen.line("The command reconcile says what to do about doubtful events.");

@@ -82,6 +82,60 @@ async fn a_plain_replay_sends_moved_events_only_on_request_and_to_one_consumer()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_catch_up_sends_what_is_older_than_the_consumer_and_it_lifts_no_other_doubt() {
+    for new in [&[BOOK][..], &["ledger-inbox"], &["ledger-quarantine"], &[BOOK, "ledger-inbox", "ledger-quarantine"]] {
+        let mut account = ledger();
+        account.links[1].filter = Some(NO_ORDERS.into());
+        account.created.extend(new.iter().map(|name| ((*name).to_owned(), now() - DAY)));
+        for id in ["older", "discard", "edit"] {
+            account.publish("shop", &Event::new(id, id));
+        }
+        ["discard", "edit"].into_iter().for_each(|action| account.record(BOOK, action, action));
+        account.publish("shop", &Event { occurred_at: now() - 100 * DAY, ..Event::new("forgotten", "o-2") });
+        account.publish("shop", &Event { written_at: now() - HOUR, ..Event::new("lost", "o-3") });
+        let aws = account.serve().await;
+        let sent = || {
+            let mut ids = Vec::from_iter(aws.account().sent.drain(..).map(|(_, id)| id));
+            ids.sort();
+            ids
+        };
+
+        assert_eq!(aws.tell("replay --catch-up --yes").0, 2, "it needs a consumer");
+        let (status, told) = aws.tell("replay --dry-run");
+        assert!(status == 1 && told.contains("publishes 1 event") && told.contains("--catch-up"), "{told}");
+        let (status, plain) = aws.ask("replay --consumer book --yes");
+        assert_eq!((status, sent()), (1, vec!["lost".to_owned()]), "{plain}");
+
+        let mut offered = plain["conditional"].as_array().unwrap().iter().map(|one| one["command"].as_str().unwrap());
+        let catch_up = offered.find(|line| line.contains("--catch-up") && !line.contains("--moved")).unwrap();
+        let (status, caught_up) = aws.ask(&format!("{} --yes", catch_up.strip_prefix("oncebox ").unwrap()));
+        assert_eq!((status, sent()), (1, vec!["lost".to_owned(), "older".to_owned()]), "{caught_up}");
+        let window = "it is older than the consumer's inbox window";
+        let held = json!([
+            {"consumer": "book", "reason": "discarded", "events": ["discard"]},
+            {"consumer": "book", "reason": "edited", "events": ["edit"]},
+            {"consumer": "book", "reason": "moved", "events": ["e-1"]},
+            {"consumer": "book", "reason": "doubtful", "cause": window, "events": ["forgotten"]},
+        ]);
+        assert_eq!(caught_up["held_back"], held);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_moved_handler_behind_a_new_queue_needs_both_flags() {
+    let mut account = ledger();
+    account.links[1].filter = Some(NO_ORDERS.into());
+    account.created.insert(BOOK.into(), now() - DAY);
+    let aws = account.serve().await;
+    let [.., plain] = ["--moved", "--catch-up", ""].map(|flag| {
+        let (status, held) = aws.ask(&format!("replay --consumer book {flag} --yes"));
+        assert_eq!((status, &held["events"]), (1, &json!(0)), "{held}");
+        held
+    });
+    assert_eq!(sent_by(&aws, &plain["conditional"][0]["command"]), ["e-1"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn another_consumers_row_is_no_doubt_while_it_has_the_handler() {
     let mut account = ledger();
     account.apply_earlier("shop", BOOK);

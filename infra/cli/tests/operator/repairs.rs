@@ -194,14 +194,15 @@ async fn the_replay_of_a_trace_is_printed_once_for_an_entity() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_without_the_flag_holds_back_discarded_and_edited_events() {
+async fn a_replay_without_the_flag_holds_back_discarded_and_doubtful_events() {
     let (aws, _) = mixed(5, 0, BILLING).await;
     let (status, told) = aws.tell("replay --consumer billing");
-    assert!(status == 2 && told.contains("with 5 doubtful, which --missing would leave out"), "{told}");
+    assert!(status == 2 && told.contains("Held back") && !told.contains("ALSO SENT"), "{told}");
 
     let (status, replayed) = aws.ask("replay --consumer billing --yes");
-    assert_eq!((status, replayed["conditional"].as_array().unwrap().len()), (1, 4), "{replayed}");
-    let held = [Case::LostInRestore, Case::QuarantinedAgain, Case::Discarded, Case::Edited];
+    assert_eq!((status, replayed["conditional"].as_array().unwrap().len()), (1, 9), "{replayed}");
+    let mut held = vec![Case::LostInRestore, Case::QuarantinedAgain, Case::Discarded];
+    held.extend(TABLE.iter().filter(|row| row.2 == "doubtful").map(|row| row.0));
     let is_sent = |case| ![Case::Unpublished, Case::NotRouted, Case::Refused].contains(&case) && !held.contains(&case);
     let expected = TABLE.iter().enumerate().filter(|(_, row)| is_sent(row.0)).map(|(number, _)| format!("e-{number}"));
     assert_eq!(BTreeSet::from_iter(ids(aws.account().sent.clone())), expected.chain(["earlier".into()]).collect());

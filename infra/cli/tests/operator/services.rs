@@ -249,7 +249,11 @@ async fn a_new_service_has_no_loss_and_can_catch_up() {
         let (status, told) = aws.tell("replay --stack ledger --consumer book --yes");
         assert!(status == 2 && told.contains("--outbox shop-outbox"), "{told}");
         assert_eq!(aws.tell("replay --stack ledger --outbox shop-outbox --yes").0, 2, "it needs a consumer");
-        assert_eq!(aws.ask("replay --stack ledger --consumer book --outbox shop-outbox --yes").1["published"], 2);
+        let replay = "replay --stack ledger --consumer book --outbox shop-outbox --yes";
+        let (status, plain) = aws.ask(replay);
+        assert_eq!((status, &plain["held_back"][0]["events"]), (1, &json!(["e-2"])), "{plain}");
+        let (status, caught_up) = aws.ask(&format!("{replay} --catch-up"));
+        assert_eq!((status, &caught_up["published"]), (0, &json!(2)), "{caught_up}");
         assert_eq!(aws.ask("reconcile --stack ledger --stack shop").0, 0);
     }
 }

@@ -113,23 +113,37 @@ impl<'a> Chooser<'a> {
     }
 
     /// Returns why the event's effect can have happened without an inbox row, unless the operator has decided to send it.
-    fn repeats_effect(&self, Judgement { state, was_discarded, was_edited, .. }: &Judgement) -> Option<Reason> {
+    fn repeats_effect(&self, judgement: &Judgement) -> Option<Reason> {
+        let Judgement { state, was_discarded, was_edited, hides_new_queue, .. } = judgement;
         // A delivery would redo the event, without the refusals and the order of `--restore`.
         if *state == State::LostInRestore && !self.options.missing {
             return Some(Reason::LostInRestore);
         }
-        // No such decision covers a whole topic.
-        let is_named = self.source.only.is_some() && self.options.events.event.is_some();
-        if is_named || self.options.missing || !self.can_have_effect(state) {
+        if self.options.names_one_event() || self.options.missing || !self.can_have_effect(state) {
             return None;
         }
-        let has_moved = matches!(state, State::Doubtful(Doubt::Moved(_) | Doubt::UnknownHandlers(_)));
-        let reasons = [
-            (*was_discarded, Reason::Discarded),
-            (*was_edited, Reason::Edited),
-            (has_moved && !self.options.moved, Reason::Moved),
-        ];
-        reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+        if *was_discarded {
+            return Some(Reason::Discarded);
+        }
+        if *was_edited {
+            return Some(Reason::Edited);
+        }
+
+        let State::Doubtful(doubt) = state else { return None };
+        match doubt {
+            Doubt::Moved(_) | Doubt::UnknownHandlers(_) if self.options.moved => {
+                hides_new_queue.then_some(Reason::Older)
+            }
+            Doubt::Moved(_) | Doubt::UnknownHandlers(_) => Some(Reason::Moved { is_older: *hides_new_queue }),
+            Doubt::OlderThan(_) | Doubt::OlderThanQueue => Some(Reason::Older),
+            Doubt::UnreadSubscription
+            | Doubt::UnevaluatedFilter
+            | Doubt::Transformed
+            | Doubt::Edited
+            | Doubt::UnreadRecords
+            | Doubt::OlderThanWindow
+            | Doubt::NoKey => Some(Reason::Doubtful { cause: doubt.cause() }),
+        }
     }
 
     fn hold(&self, consumer: Option<&Function>, reason: Reason) -> Hold {

@@ -20,12 +20,22 @@ const MAX_EVENTS: usize = 1000;
 /// Those of them that the terminal names.
 const MAX_NAMED: usize = 20;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(tag = "reason", rename_all = "snake_case")]
 pub(super) enum Reason {
     Discarded,
     Edited,
-    Moved,
+    Moved {
+        /// Whether the events are also older than the consumer's queue.
+        #[serde(skip)]
+        is_older: bool,
+    },
+    /// Older than the consumer's queue or tables.
+    Older,
+    /// A doubt that no flag lifts.
+    Doubtful {
+        cause: String,
+    },
     LostInRestore,
     Overtaken,
     UnknownOrder,
@@ -36,6 +46,7 @@ pub(super) enum Reason {
 pub(super) struct Hold {
     /// The name that selects the consumer, or `None` for the subscribers outside the selection.
     pub(super) consumer: Option<String>,
+    #[serde(flatten)]
     pub(super) reason: Reason,
 }
 
@@ -67,10 +78,12 @@ impl Hold {
     fn describe(&self, events: &Held) -> String {
         let who = self.consumer.as_deref().unwrap_or("other subscribers");
         let number = format!("{}{}", at_least(events.len() == MAX_EVENTS), count(events.len(), "event"));
-        let why = match self.reason {
+        let why = match &self.reason {
             Reason::Discarded => "that an operator has discarded",
             Reason::Edited => "that an operator has edited",
-            Reason::Moved => "that another consumer has handled, from which the handler can have moved",
+            Reason::Moved { .. } => "that another consumer has handled, from which the handler can have moved",
+            Reason::Older => "from before its queue or tables, which other code can have applied",
+            Reason::Doubtful { cause } => &format!("in doubt ({cause})"),
             Reason::LostInRestore => "that a restore has lost, which needs a redo",
             Reason::Overtaken => "that could overwrite what later events have written",
             Reason::UnknownOrder => "whose later events could not be read",
@@ -84,19 +97,30 @@ impl Hold {
         let command = |replay: &Replay| command(replay, replay.after.as_deref(), &system.scope);
         let to_consumer = Replay { consumer: self.consumer.clone(), ..replay.clone() };
         let who = self.consumer.as_deref().unwrap_or_default();
-        match self.reason {
+        let one_by_one = |condition: String| {
+            let send = |(aggregate, id): &(String, String)| {
+                let aggregate = events::aggregate(aggregate).ok();
+                let events = Events { aggregate, event: Some(id.clone()), ..Events::default() };
+                Conditional::new(&condition, command(&Replay { events, after: None, ..to_consumer.clone() }))
+            };
+            Vec::from_iter(events.iter().take(MAX_NAMED).map(send))
+        };
+        match &self.reason {
             Reason::Discarded | Reason::Edited => {
-                let condition = format!("{who} must apply the event, and it was not applied by hand or after an edit");
-                let send = |(aggregate, id): &(String, String)| {
-                    let aggregate = events::aggregate(aggregate).ok();
-                    let events = Events { aggregate, event: Some(id.clone()), ..Events::default() };
-                    Conditional::new(&condition, command(&Replay { events, after: None, ..to_consumer.clone() }))
-                };
-                events.iter().take(MAX_NAMED).map(send).collect()
+                one_by_one(format!("{who} must apply the event, and it was not applied by hand or after an edit"))
             }
-            Reason::Moved => {
+            Reason::Doubtful { .. } => {
+                one_by_one(format!("{who} must apply the event, and your data shows that it has not"))
+            }
+            Reason::Moved { is_older } => {
                 let condition = format!("{who} is catching up, and does not repeat the other consumer's effects");
-                vec![Conditional::new(condition, command(&Replay { moved: true, ..to_consumer }))]
+                let catch_up = replay.catch_up || *is_older;
+                vec![Conditional::new(condition, command(&Replay { moved: true, catch_up, ..to_consumer }))]
+            }
+            Reason::Older => {
+                let condition =
+                    format!("{who} is catching up, and no older code or earlier inbox has applied these events");
+                vec![Conditional::new(condition, command(&Replay { catch_up: true, ..to_consumer }))]
             }
             Reason::LostInRestore => {
                 let condition = "you have paused the consumers, and deployed the restored tables";

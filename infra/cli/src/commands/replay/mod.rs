@@ -56,6 +56,9 @@ pub(crate) struct Replay {
     /// Also send what is older than the queue. Only if the queue was created again, and the consumer has kept its name and handlers
     #[arg(long, requires = "missing", conflicts_with = "restore")]
     pub(crate) queue_recreated: bool,
+    /// Also send what is older than the consumer's queue or tables. Only if no older code or earlier inbox has applied it
+    #[arg(long, requires = "consumer", conflicts_with_all = ["missing", "restore"])]
+    pub(crate) catch_up: bool,
     /// Also send what another consumer has handled and no longer takes. Only if this consumer does not repeat its effects
     #[arg(long, requires = "consumer", conflicts_with_all = ["missing", "restore"])]
     pub(crate) moved: bool,
@@ -91,7 +94,7 @@ pub(crate) struct Replayed {
     pub(crate) kept_from: Option<i64>,
     /// What each consumer will do with them.
     pub(crate) forecasts: Vec<Forecast>,
-    /// The events that can have a wrong effect. `--missing` does not send them.
+    /// The events that can have a wrong effect. `--missing` does not send them, and other replays only on request.
     pub(crate) cautions: Vec<Forecast>,
     /// The events that are not sent, because they could do harm.
     pub(crate) held_back: HeldBack,
@@ -201,6 +204,11 @@ pub(crate) async fn run(
 }
 
 impl Replay {
+    /// Returns whether the operator has decided to send one event to one consumer, whatever its doubts.
+    fn names_one_event(&self) -> bool {
+        self.consumer.is_some() && self.events.event.is_some() && !self.missing
+    }
+
     /// Returns false for an event that `--skip` leaves out, or that the relay has yet to publish.
     fn covers(&self, event: &StoredEvent) -> bool {
         event.published_at.is_some() && !self.skip.iter().any(|skip| skip.covers(&event.event_type, event.created_at))
@@ -217,12 +225,17 @@ impl Replayed {
                 "Answer yes only if the consumer has kept its name and its handlers. Publish {events} again?"
             );
         }
+        let caution = if replay.catch_up {
+            "Answer yes only if no older code or earlier inbox has applied these events. "
+        } else {
+            ""
+        };
         if self.only_missing || self.cautions.is_empty() {
-            return format!("Publish {events} again?");
+            return format!("{caution}Publish {events} again?");
         }
         let risks = ["discarded", "doubtful"].into_iter().filter(|risk| of(risk) > 0);
         let risks = Vec::from_iter(risks.map(|risk| format!("{} {risk}", of(risk)))).join(" and ");
-        format!("Publish {events} again, with {risks}, which --missing would leave out?")
+        format!("{caution}Publish {events} again, with {risks}, which --missing would leave out?")
     }
 }
 
@@ -249,6 +262,7 @@ fn command(replay: &Replay, after: Option<&str>, scope: &Options) -> Command {
         .with_flag("missing", replay.missing)
         .with_each("skip", &replay.skip)
         .with_flag("queue-recreated", replay.queue_recreated)
+        .with_flag("catch-up", replay.catch_up)
         .with_flag("moved", replay.moved)
         .with_flag("out-of-order", replay.out_of_order)
         .with_each("outbox", &replay.outbox)
@@ -286,10 +300,14 @@ mod tests {
 
     #[test]
     fn a_continuation_repeats_the_flags() {
-        let flags = "--type Paid --consumer ledger --missing --skip a@b@2027-01-15T03:00:00Z --queue-recreated \
-            --out-of-order --outbox shop --rate 5";
-        let options = Replay::augment_args(clap::Command::new("replay")).no_binary_name(true);
-        let replay = Replay::from_arg_matches(&options.get_matches_from(flags.split(' '))).unwrap();
-        assert_eq!(command(&replay, Some("key"), &Options::NONE).line(), format!("oncebox replay {flags} --after key"));
+        for flags in ["--missing --skip a@b@2027-01-15T03:00:00Z --queue-recreated", "--catch-up --moved"] {
+            let flags = format!("--type Paid --consumer ledger {flags} --out-of-order --outbox shop --rate 5");
+            let options = Replay::augment_args(clap::Command::new("replay")).no_binary_name(true);
+            let replay = Replay::from_arg_matches(&options.get_matches_from(flags.split(' '))).unwrap();
+            assert_eq!(
+                command(&replay, Some("key"), &Options::NONE).line(),
+                format!("oncebox replay {flags} --after key")
+            );
+        }
     }
 }

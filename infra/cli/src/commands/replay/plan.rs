@@ -22,7 +22,7 @@ use crate::deployment::queue;
 use crate::deployment::system::{Function, System};
 use crate::failure::Failure;
 use crate::invocations::invoker::Invoker;
-use crate::judge::{Judge, Judgement, State};
+use crate::judge::{Judge, Judgement, KnownNew, State};
 use crate::progress::{self, Interruption};
 use crate::tables::kept_events::{KeptEvents, OrderedPages};
 use crate::tables::outbox::id_of;
@@ -77,7 +77,12 @@ impl<'a> Plan<'a> {
     fn chooser(&self) -> Chooser<'_> {
         let Self { aws, system, source, options, .. } = *self;
         let judge = Judge::new(aws, system, source.connections, Some(&self.invoker));
-        let judge = if options.missing { judge.for_sending(options.queue_recreated) } else { judge };
+        let judge = judge.knowing(match (options.catch_up, options.queue_recreated) {
+            (true, _) => KnownNew::QueueAndTables,
+            (false, true) => KnownNew::Queue,
+            (false, false) => KnownNew::Nothing,
+        });
+        let judge = if options.moved || options.names_one_event() { judge } else { judge.for_sending() };
         Chooser {
             aws,
             system,
