@@ -78,6 +78,19 @@ class Lines(unittest.TestCase):
         marked = write(change("stock", {"pk": "s", "left": 2}, {"pk": "s", "left": 1, "applied_by_billing_2027_01": {"x"}}))
         self.assertEqual(self.told(marked, invocation(verdict("1", "applied"))), ["billing  Placed o-1  applied  stock s: left 2 -> 1"])
 
+    def test_a_change_within_a_list_or_a_map_is_shown_by_its_path(self):
+        design, build, ship = ({"name": name, "status": "open"} for name in ("design", "build", "ship"))
+        for milestones, expected in (
+            ([design, build | {"status": "paid"}, ship], "milestones[1].status open -> paid"),
+            ([design, ship], "milestones[1] removed"),
+            ([{"name": "plan"}, design, build, ship], 'milestones[0]={"name": "plan"}'),
+            ([design, build, {"name": "ship", "cents": 5}], "milestones[2].cents=5, milestones[2].status removed"),
+            ([{}, {}, {}], "milestones[1].status removed, and 2 more in milestones"),
+        ):
+            saved = write(change("jobs", {"pk": "j", "milestones": [design, build, ship]}, {"pk": "j", "milestones": milestones}))
+            line, _ = self.told(saved, invocation(verdict("1", "applied")))
+            self.assertTrue(line.endswith(expected), line)
+
     def test_each_request_to_a_provider_is_shown_with_its_event(self):
         def call(event_id, **fields):
             span = {"name": "record", "event_id": event_id}

@@ -3,14 +3,18 @@
 import json
 import re
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass
 from decimal import Decimal
+from itertools import zip_longest
 from typing import Any
 
 from ..clients import Json
 from ..terminal import shortened
 
 VALUE_LENGTH, ID_LENGTH, ID_TAIL = 32, 24, 6
+# The changes that a line names within one attribute.
+MOST_PATHS = 4
 # What `Change`, `Insert` and `Upsert` keep in an item.
 BOOKKEEPING = re.compile(r"applied_by_.*|inserted_by.*|content_hash|event_(id|hash|consumer|advanced_.*|skipped_.*)")
 UNITS = {"d": 86400, "h": 3600, "m": 60, "s": 1}
@@ -69,9 +73,30 @@ class Change:
         return f"{item}: {', '.join(attributes) or 'created'}" if attributes or not self.old else None
 
     def _attribute(self, name: str) -> str:
-        if name not in self.new:
-            return f"{name} removed"
-        return f"{name} {_value(self.old[name])} -> {_value(self.new[name])}" if name in self.old else f"{name}={_value(self.new[name])}"
+        paths = list(_paths(name, self.old.get(name, ...), self.new.get(name, ...)))
+        rest = [f"and {len(paths) - MOST_PATHS} more in {name}"] if len(paths) > MOST_PATHS else []
+        return ", ".join(paths[:MOST_PATHS] + rest)
+
+
+def _paths(path: str, old: Any, new: Any) -> Iterator[str]:
+    """Describes each difference with its path, such as `milestones[1].status open -> paid`. A missing value is `...`."""
+    if old == new:
+        return
+    if new is ...:
+        yield f"{path} removed"
+    elif old is ...:
+        yield f"{path}={_value(new)}"
+    elif isinstance(old, dict) and isinstance(new, dict):
+        for name in sorted(old.keys() | new.keys()):
+            yield from _paths(f"{path}.{name}", old.get(name, ...), new.get(name, ...))
+    elif isinstance(old, list) and isinstance(new, list):
+        # An added or removed member shifts the later ones, which have not changed. So the equal end is left out.
+        while old and new and old[-1] == new[-1]:
+            old, new = old[:-1], new[:-1]
+        for index, members in enumerate(zip_longest(old, new, fillvalue=...)):
+            yield from _paths(f"{path}[{index}]", *members)
+    else:
+        yield f"{path} {_value(old)} -> {_value(new)}"
 
 
 def plain(value: Json) -> Any:
