@@ -41,6 +41,81 @@ async function askBeforeAReplacement() {
   assert.match(await click("Replace in 1 message"), /edit: 1 of 1 message/);
 }
 
+async function warnBeforeBrokenJson() {
+  await system("quarantine", "1");
+  await message("e-0");
+  await person.follow("link", "Show the body");
+  const body = page.getByLabel("Body");
+  const broken = '{\n  "id": </textarea>';
+  await system("forget requests");
+  await body.fill(broken);
+  assert.match(await click("Replace the body"), /not valid JSON[^]*line 2, column 9[^]*quarantine show 'api#e-0' --consumer billing --body/);
+  assert.equal(await body.inputValue(), broken);
+  await person.inspect("broken-json");
+
+  const refused = '{"id": "\uffff"}';
+  await body.fill(refused);
+  assert.match(await click("Replace the body"), /Nothing was done[^]*U\+FFFF/);
+  assert.equal(await body.inputValue(), refused);
+  await system("expect writes", "0");
+
+  await body.fill(broken);
+  await click("Replace the body");
+  assert.match(await click("Replace it with invalid JSON"), /edit: 1 of 1 message/);
+}
+
+async function leaveWhileTheBodiesAreCounted() {
+  await system("quarantine", "30");
+  await selectAll();
+  await button("Edit…").click();
+  await page.getByLabel("Find").fill("acme");
+  await system("delay", "GetItem", "500");
+  await page.getByLabel("Find").press("Enter", { noWaitAfter: true });
+  await page.getByText(/^[1-9]\d* of 30 done/).filter({ visible: true }).waitFor();
+  const result = page.url();
+  await page.getByRole("link", { name: "Doctor" }).click();
+  // This request ends with the count.
+  await page.evaluate(() => fetch("stopped"));
+  await visit(result);
+  assert.match(await shown(), /The count was interrupted/);
+  assert.doesNotMatch(await shown(), /of 30/);
+  assert.equal(await page.locator("main form").count(), 0);
+}
+
+async function failAgainAtOnce() {
+  await system("quarantine", "1");
+  await system("fail again");
+  await message("e-0");
+  assert.match(await click("Redrive"), /was sent, but failed again at once/);
+  assert.doesNotMatch(await shown(), /table/);
+  await message("e-0");
+  assert.match(await history(), /redrive by/);
+}
+
+async function pasteAnOldCommand() {
+  await system("quarantine", "1");
+  await visit("quarantine");
+  assert.doesNotMatch(await shown(), /\bEVENT\b(?!\t)/);
+  const save = await page.locator(".command code", { hasText: "--body --json" }).first().innerText();
+  await page.evaluate(async () => {
+    for (let views = 0; views < 21; views += 1) await (await fetch("quarantine")).text();
+  });
+  await system("expect error", save, "has expired");
+}
+
+async function seeTheToolEnd() {
+  await system("quarantine", "230");
+  await visit("quarantine");
+  await system("delay", "TransactWriteItems", "1000");
+  await button("Discard all 230").click({ noWaitAfter: true });
+  const progress = page.getByText(/of 230 done/).filter({ visible: true });
+  await progress.waitFor();
+  await system("end the tool");
+  await page.getByText("The tool has gone silent").filter({ visible: true }).waitFor();
+  assert.equal(await progress.count(), 0);
+  assert.equal(await page.getByRole("progressbar").count(), 0);
+}
+
 async function leaveWhileTheWorkRuns() {
   await system("quarantine", "230");
   await visit("quarantine");
@@ -57,6 +132,8 @@ async function leaveWhileTheWorkRuns() {
   await system("expect messages", left);
   await person.inspect("stopped");
   await person.follow("link", "See the result", `discard: ${done} of 230`);
+  assert.match(await shown(), /select the remaining messages/);
+  assert.doesNotMatch(await shown(), /command/);
   assert.equal(await page.evaluate(async () => (await fetch("stopped")).text()), "", "the notice stays");
 }
 
@@ -86,6 +163,9 @@ async function resolveAfterADenial() {
   assert.doesNotMatch(await shown(), /resolved as/);
 
   await system("deny", "nothing");
+  await selectAll();
+  assert.match(await click("Redrive selected"), /ask the provider, and then resolve the message/);
+  assert.doesNotMatch(await shown(), /EVENT|oncebox/);
   await selectAll();
   await button("Resolve…").click();
   await person.waitFor("What does bank say");
@@ -132,6 +212,7 @@ async function keepThePlace() {
 
   await visit("quarantine");
   await page.getByLabel("Error contains").fill("ACCOUNT Does Not");
+  await page.getByLabel("Event type").fill("orderplaced");
   await person.follow("button", "Filter", "15 messages in 1 group");
 }
 
@@ -158,7 +239,11 @@ async function readLongNames() {
 }
 
 await askBeforeAReplacement();
+await warnBeforeBrokenJson();
+await leaveWhileTheBodiesAreCounted();
 await leaveWhileTheWorkRuns();
+await failAgainAtOnce();
+await pasteAnOldCommand();
 await seeOnlyWhatHasCounted();
 await resolveAfterADenial();
 await clickTwice();
@@ -166,5 +251,6 @@ await seeThatAwsHangs();
 await keepThePlace();
 await tabBackwardsUnderTheBar();
 await readLongNames();
+await seeTheToolEnd();
 assert.deepEqual(person.problems, []);
 process.exit();

@@ -125,6 +125,13 @@ async function editAndRedrive([first, ...others]) {
   assert.equal(JSON.parse(await body.inputValue()).data.sku, MARKUP);
   await body.fill((await body.inputValue()).replace("misspelt", "a-1"));
   await person.follow("button", "Replace the body", "edit: 1 of 1 message");
+  await person.follow("link", "Quarantine");
+  assert.deepEqual(await page.getByRole("row", { name: "edited, not redriven" }).locator(".subject > a").allInnerTexts(), [first]);
+  await person.inspect("edited");
+  await person.search(first, "edited, not redriven");
+  await person.follow("link", "Show the message", "edited, not redriven");
+  const history = await page.locator("section", { hasText: "History in UTC" }).innerText();
+  assert.equal(history.match(/quarantined/g).length, 1, history);
   await select(...others);
   await person.press("button", "Edit…");
   await page.getByLabel("Find").fill("misspelt");
@@ -186,8 +193,9 @@ for (const [width, colorScheme] of process.env.ALL_SCREENS ? [PHONE, DESKTOP] : 
   await findNothing();
 }
 await page.route("**/live", (route) => route.abort());
-await person.follow("link", "Overview", "Reading the system");
+await person.follow("link", "Overview");
 await person.waitFor("The tool does not answer");
+assert.equal(await page.getByRole("progressbar").count(), 0);
 await person.inspect("offline");
 assert.deepEqual(person.problems, []);
 

@@ -16,6 +16,8 @@ pub(crate) const NEVER_IF_PENDING: &str =
 pub(crate) const REFUSED_FINAL_DISCARD: &str = "docs/operations.md#a-final-discard-is-refused";
 /// Follows an action in a history.
 pub(crate) const NOT_CONFIRMED: &str = ", but AWS did not confirm it";
+/// The state of a message whose stored error is from before its edit.
+pub(crate) const EDITED: &str = "edited, not redriven";
 
 /// Returns a stored error for people. Its advice is older than the final discard, but rows are recognised by it.
 pub(crate) fn stored_error(error: &str) -> String {

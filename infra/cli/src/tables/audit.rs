@@ -23,6 +23,8 @@ pub(crate) const REDRIVE: &str = "redrive";
 const REFUSED_AT: &str = "refused_at";
 /// The attribute of a record whose action has failed, but can have taken effect.
 const UNCONFIRMED_AT: &str = "unconfirmed_at";
+/// How long after its record an edit can be stored.
+const EDIT_MILLIS: i64 = 60_000;
 
 /// What a person did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -149,6 +151,14 @@ pub(crate) async fn record_final_discard(aws: &Aws, table: &str, entry: &Entry, 
 pub(crate) fn was_edited(actions: &[Action], first_failed_at: i64) -> bool {
     let is_earlier_discard = |action: &Action| action.name == DISCARD && action.at < first_failed_at;
     actions.iter().rev().take_while(|action| !is_earlier_discard(action)).any(|action| action.name == "edit")
+}
+
+/// Returns whether a failure is only the mark of an edit, which stores the old error with a new time.
+pub(crate) fn is_edit(actions: &[Action], failed_at: i64, error: &str) -> bool {
+    // Later repairs name this failure or a later one.
+    let is_earlier = |action: &&Action| action.cause.as_ref().is_some_and(|cause| cause.failed_at < failed_at);
+    let Some(Action { at, name, cause: Some(old), .. }) = actions.iter().rfind(is_earlier) else { return false };
+    name == "edit" && old.error == error && (0..EDIT_MILLIS).contains(&failed_at.saturating_sub(*at))
 }
 
 fn nothing_done(failure: Failure) -> Failure {

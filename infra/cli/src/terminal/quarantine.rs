@@ -5,7 +5,7 @@ use crate::commands::quarantine::done::Done;
 use crate::commands::quarantine::list::{Group, List, Message};
 use crate::commands::quarantine::show::{Detail, Details};
 use crate::text::text;
-use crate::wording::{self, count};
+use crate::wording::{self, EDITED, count};
 
 impl Print for List {
     fn print(&self, screen: &mut Screen) {
@@ -24,14 +24,15 @@ impl Print for List {
         screen.table(["MESSAGES", "CONSUMER", "REASON", "TYPE", "LAST FAILURE (UTC)", "ERROR, FOR EXAMPLE"], groups);
         let messages = self.messages.iter().map(|message| {
             let Message { id, consumer, reason, aggregate_id, .. } = message.clone();
-            [id, consumer, reason, aggregate_id, wording::time(message.last_failed_at)]
+            let last = if message.is_edited { EDITED.to_owned() } else { wording::time(message.last_failed_at) };
+            [id, consumer, reason, aggregate_id, last]
         });
         screen.table(["EVENT", "CONSUMER", "REASON", "ENTITY", "LAST FAILURE (UTC)"], messages);
         if self.messages.len() < self.total {
             screen.line(format!("… and {} more (--limit)", self.total - self.messages.len()));
         }
         screen.conditional(&self.discards());
-        screen.next(self.next());
+        screen.next(self.next("EVENT", "one message, with its id for EVENT"));
     }
 }
 
@@ -46,7 +47,8 @@ impl Print for Details {
                 ("event", id.clone()),
                 ("consumer", consumer.clone()),
                 ("reason", reason.clone()),
-                ("error", wording::stored_error(detail)),
+                ("state", if message.is_edited { EDITED.to_owned() } else { String::new() }),
+                (if message.is_edited { "error before the edit" } else { "error" }, wording::stored_error(detail)),
                 ("event type", event_type.clone()),
                 ("entity", aggregate_id.clone()),
                 ("came from", received_from.clone()),
@@ -54,7 +56,7 @@ impl Print for Details {
                 ("message id", message_id.clone()),
                 ("received", count(receives, "time")),
                 ("first failure", first),
-                ("last failure", last),
+                (if message.is_edited { "edited" } else { "last failure" }, last),
                 ("body", count(message.bytes, "byte") + if message.body.is_none() { "; --body prints it" } else { "" }),
             ];
             let lines = lines.into_iter().filter(|(_, value)| !value.is_empty());
@@ -77,6 +79,9 @@ impl Print for Done {
         } else {
             screen.line(self.headline());
             self.remarks().iter().for_each(|remark| screen.line(remark));
+            if self.is_interrupted {
+                screen.line("Interrupted. Run the same command again to continue.");
+            }
         }
         for (error, messages) in &self.failed {
             screen.line(format!("failed: {}", count(*messages, "message")));

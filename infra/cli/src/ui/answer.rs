@@ -5,7 +5,9 @@ use tokio::sync::{Mutex, mpsc};
 
 use super::live::Live;
 use super::repair::{self, ASKED, Form, Reply};
-use super::request::{Change, Deliveries, Request, Selected, SelectedTimer, Submitted, TimerAction, TimerSearch};
+use super::request::{
+    Change, Deliveries, Repair, Request, Selected, SelectedTimer, Submitted, TimerAction, TimerSearch,
+};
 use super::submissions::{Answer, Submissions};
 use super::views::{self, frame, parts};
 use crate::aws::Aws;
@@ -111,8 +113,12 @@ impl Ui<'_> {
                 let aws = aws.without_gaps();
                 let make = async |change: Change| {
                     let mut stopped = None;
-                    let page = with_gaps(&aws, Box::pin(self.change(&aws, change, number, &mut stopped)).await);
-                    Answer { page, stopped }
+                    let typed = if let Change::Repair(Repair::Edit(new)) = &change { Some(new.clone()) } else { None };
+                    let content = match (Box::pin(self.change(&aws, change, number, &mut stopped)).await, typed) {
+                        (Err(failure), Some(new)) => Ok(views::message::failed_edit(&failure, &new)),
+                        (content, _) => content,
+                    };
+                    Answer { page: with_gaps(&aws, content), stopped }
                 };
                 self.submissions.answer(number, make).await
             }

@@ -134,3 +134,10 @@ addEventListener("keydown", (event) => {
   document.getElementById("search").focus();
   document.getElementById("search").select();
 });
+
+// Enter would press the form's first button, which is disabled.
+document.getElementById("edit")?.addEventListener("keydown", (event) => {
+  if (event.key !== "Enter" || event.isComposing || !event.target.matches("input")) return;
+  event.preventDefault();
+  selection.requestSubmit(selection.querySelector("[value=edit]"));
+});

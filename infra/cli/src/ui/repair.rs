@@ -11,7 +11,7 @@ use oncebox::quarantine::Reason;
 
 use super::request::{Action, FinalDiscard, NewBody, Picked, PickedVerb, Repair, Replace, Resolution};
 use super::views::actions;
-use super::views::message::fingerprint;
+use super::views::message::{fingerprint, json_question};
 use crate::aws::Aws;
 use crate::commands::operator::{Operator, Writing};
 use crate::commands::quarantine::act::{self, Verb};
@@ -30,6 +30,7 @@ use crate::text::Text;
 
 /// The page has asked before it sent the form.
 pub(super) const ASKED: Writing = Writing { dry_run: false, yes: true };
+const DRY_RUN: Writing = Writing { dry_run: true, yes: false };
 /// Messages per second.
 const RATE: u32 = 50;
 /// Stories to which a result links.
@@ -81,10 +82,14 @@ pub(super) async fn run(aws: &Aws, system: &System, repair: Repair) -> Result<Re
         }
         Repair::Edit(new) => {
             selection::find_shown(aws, system, &new.event, &new.consumer, new.shown).await?;
-            (
-                vec![new.event.clone()],
-                edit(aws, system, new.event.clone(), new.consumer.clone(), Form::Body(&new), ASKED).await,
-            )
+            let replace =
+                |writing| edit(aws, system, new.event.clone(), new.consumer.clone(), Form::Body(&new), writing);
+            if !new.confirmed
+                && let Some(mistake) = replace(DRY_RUN).await?.json_mistake
+            {
+                return Ok(Reply::Unchanged(json_question(&new, mistake, &system.scope)));
+            }
+            (vec![new.event.clone()], replace(ASKED).await)
         }
         Repair::Resolve(resolution) => {
             selection::find_shown(aws, system, &resolution.event, &resolution.consumer, resolution.shown).await?;
@@ -182,12 +187,15 @@ async fn repair_picked(aws: &Aws, system: &System, picked: &Picked) -> Result<Re
 async fn ask_to_replace(aws: &Aws, system: &System, replace: Replace) -> Result<Reply, Failure> {
     let changed = RefCell::new(BTreeSet::new());
     let one = async |case: Case| {
-        let (fingerprint, dry_run) = (case.fingerprint(), Writing { dry_run: true, yes: false });
-        let done = edit(aws, system, case.id, case.owner, Form::Replacement(&replace), dry_run).await?;
+        let fingerprint = case.fingerprint();
+        let done = edit(aws, system, case.id, case.owner, Form::Replacement(&replace), DRY_RUN).await?;
         changed.borrow_mut().insert(fingerprint);
         Ok(done)
     };
     let plan = selection::for_each(aws, system, &replace.list, "edit", one).await?;
+    if plan.is_interrupted {
+        return Ok(Reply::Unchanged(actions::count_interrupted()));
+    }
     if plan.done == 0 {
         return Ok(Reply::Unchanged(actions::done(&plan, &[])));
     }

@@ -83,7 +83,7 @@ pub(super) struct FinalDiscard {
     pub(super) confirmed: bool,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 pub(super) struct NewBody {
     pub(super) event: String,
     pub(super) consumer: String,
@@ -91,6 +91,9 @@ pub(super) struct NewBody {
     /// The fingerprints of the message and of the body that the page showed.
     pub(super) shown: u64,
     pub(super) shown_body: u64,
+    /// Whether the person has seen that the body is not valid JSON, and wants it all the same.
+    #[serde(default)]
+    pub(super) confirmed: bool,
 }
 
 /// What a provider has said about a call.

@@ -1,5 +1,6 @@
 //! The page in Chromium, while AWS is slow or denies requests.
 
+use std::process::Command;
 use std::time::Duration;
 
 use aws_sdk_dynamodb::types::AttributeValue;
@@ -9,13 +10,14 @@ use oncebox_testing::{item, number, text};
 use crate::support::account::{Account, Event, HOUR, now, topic};
 use crate::support::browser::{has_browser, use_browser};
 use crate::support::site::Site;
+use crate::support::tool::Run;
 
 const BILLING: &str = "shop-billing";
 const QUARANTINE: &str = "shop-quarantine";
 
 /// Starts again with this many messages in quarantine.
 fn quarantine(account: &mut Account, messages: usize) {
-    (account.tables, account.denied, account.delayed, account.requests) = Default::default();
+    (account.tables, account.denied, account.delayed, account.requests, account.fails_again) = Default::default();
     for number in 0..messages {
         account.quarantine(BILLING, &Event::new(&format!("e-{number}"), &format!("o-{number}")), BILLING);
     }
@@ -50,6 +52,8 @@ fn change(account: &mut Account, words: &[&str]) {
             account.quarantine(function, &event, function);
             account.record(function, "e-0", "resolve as not executed");
         }
+        ["forget requests"] => account.requests.clear(),
+        ["fail again"] => account.fails_again = true,
         ["deny", request] => account.denied = vec![request.to_owned()],
         ["delay", request, millis] => {
             account.delayed = Some((request.to_owned(), Duration::from_millis(millis.parse().unwrap())));
@@ -80,5 +84,16 @@ async fn the_page_asks_first_and_shows_only_what_has_happened() {
     let aws = account.serve().await;
 
     let site = Site::open(&aws, &["ui", "--allow-writes"]).await;
-    use_browser("incidents.js", &site, async |words| change(&mut aws.account(), words)).await;
+    let system = async |words: &[&str]| match *words {
+        ["expect error", command, error] => {
+            let told = String::from_utf8(aws.paste(command, "").stderr).unwrap();
+            assert!(Vec::from_iter(told.split_whitespace()).join(" ").contains(error), "{told}");
+        }
+        ["end the tool"] => {
+            let kill = format!("kill -INT {}", site.process.id());
+            assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
+        }
+        _ => change(&mut aws.account(), words),
+    };
+    use_browser("incidents.js", &site, system).await;
 }

@@ -244,7 +244,7 @@ async fn a_message_that_is_no_event_is_found_and_repaired(stack: &Stack, tool: &
         assert!(String::from_utf8_lossy(&refused.stderr).contains("the same as before"), "{refused:?}");
     }
     let story = tool.text(&["trace", id]);
-    assert!(story.contains("edited, not yet redriven") && !story.contains("quarantine edit"), "{story}");
+    assert!(story.contains("edited, not redriven") && !story.contains("quarantine edit"), "{story}");
     let redriven = tool.run(&["quarantine", "redrive", id, "mistyped", "--yes"]);
     let told = [redriven.stdout, redriven.stderr].concat();
     let told = String::from_utf8(told).unwrap();

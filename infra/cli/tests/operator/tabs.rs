@@ -67,7 +67,7 @@ async fn buttons(site: &Site) -> Vec<(&'static str, String)> {
     buttons.extend(["redrive", "discard"].map(|verb| ("/selection", format!("{form}&verb={verb}"))));
     let (_, question) = site.post("/selection", &format!("{form}&verb=edit"), &site.origin).await;
     buttons.push(("/replace", hidden_fields(&question, "replace")));
-    buttons.push(("/edit", site.form(&format!("{MESSAGE}&body=true"), "edit").await + "&body=corrected"));
+    buttons.push(("/edit", site.form(&format!("{MESSAGE}&body=true"), "edit").await + "&body={}"));
     buttons
 }
 

@@ -186,10 +186,10 @@ async fn carry_out_alone(
                 record.end(aws, quarantine.remove(&entry, deadline).await).await?;
                 Ok(Outcome::Done)
             }
-            _ if advice == Some(Advice::AskProvider) => Err(Failure::Failed(
-                text!("the call may have been carried out; ask the provider, then use: ")
-                    + Suggest::Resolve.of("EVENT", &system.scope).option("consumer", &case.owner),
-            )),
+            _ if advice == Some(Advice::AskProvider) => Err(Failure::Failed(text!(
+                "the call may have been carried out; ask the provider, and then resolve the message of {}",
+                case.owner
+            ))),
             (Verb::Redrive | Verb::Reroute, _) => {
                 if verb == Verb::Reroute {
                     reroute(&owners(system, &entry)?, &mut entry.message);

@@ -30,6 +30,9 @@ pub(crate) struct Done {
     pub(crate) failed: BTreeMap<Text, usize>,
     /// Edited messages whose new body looks like broken JSON.
     pub(crate) broken_json: usize,
+    /// The line and the column of the mistake, if one message was edited.
+    #[serde(skip)]
+    pub(crate) json_mistake: Option<(usize, usize)>,
     pub(crate) is_interrupted: bool,
     /// Whether the discard also stops later copies.
     pub(crate) is_final: bool,
@@ -125,7 +128,7 @@ impl Done {
         match self.action {
             "resolve" if self.is_held => remarks.push("The message stays in quarantine until you redrive it.".into()),
             "resolve" if self.done > 0 => {
-                remarks.push("The message is back in its queue. `oncebox trace` shows the result.".into())
+                remarks.push("The message is back in its queue. Its trace shows the result.".into())
             }
             "edit" if self.done > 0 => {
                 remarks.push("An edited message stays in quarantine until you redrive it.".into())
@@ -137,9 +140,6 @@ impl Done {
                 remarks.push("Do not apply an event by hand unless its own discard has succeeded.".into());
             }
             _ => {}
-        }
-        if self.is_interrupted {
-            remarks.push("Interrupted. Run the same command again to continue.".into());
         }
         remarks
     }

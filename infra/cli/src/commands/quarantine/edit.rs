@@ -80,7 +80,7 @@ pub(crate) async fn edit(
     let mut done = Done { action: "edit", selected: 1, is_dry_run: arguments.writing.dry_run, ..Done::default() };
     if let Some((line, column)) = body::json_mistake(&entry.message.body, &message.body) {
         operator.tell(&text!("warning: the new body is not valid JSON at line {line}, column {column}"));
-        done.broken_json = 1;
+        (done.broken_json, done.json_mistake) = (1, Some((line, column)));
     }
     if !arguments.writing.proceed(operator, question(&entry.message, &message))? {
         return Ok(done);

@@ -27,7 +27,7 @@ pub(crate) struct Filter {
     /// Only messages with this reason
     #[arg(long, value_parser = PossibleValuesParser::new(Reason::ALL.iter().map(|reason| reason.as_str())))]
     pub(crate) reason: Option<String>,
-    /// Only events of this type
+    /// Only events of this type, in upper or lower case
     #[arg(long = "type", value_name = "EVENT_TYPE", value_parser = NonEmptyStringValueParser::new())]
     #[serde(rename = "type")]
     pub(crate) event_type: Option<String>,
@@ -82,7 +82,10 @@ pub(crate) async fn select(
     let is_selected = |summary: &Summary| {
         let reason = summary.reason.map(Reason::as_str).unwrap_or_default();
         filter.reason.as_ref().is_none_or(|selected| selected == reason)
-            && filter.event_type.as_ref().is_none_or(|event_type| *event_type == summary.event_type)
+            && filter
+                .event_type
+                .as_ref()
+                .is_none_or(|event_type| event_type.to_lowercase() == summary.event_type.to_lowercase())
             && filter.text.matches_error(&summary.detail)
     };
     let selected = quarantine.summaries_of(rows).await?.into_iter().filter(is_selected);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::stream::{self, StreamExt};
 use oncebox::operations::Summary;
 use oncebox::quarantine::Reason;
 use serde::Serialize;
@@ -11,9 +12,10 @@ use super::saved_list::SavedList;
 use crate::aws::Aws;
 use crate::commands::report::Report;
 use crate::conditional::Conditional;
-use crate::deployment::system::{Function, System};
+use crate::deployment::system::{CONCURRENT_REQUESTS, Function, System};
 use crate::failure::Failure;
 use crate::shell::{Options, Suggest};
+use crate::tables::audit;
 use crate::tables::quarantined::{self, Case};
 use crate::tables::reader::Reader;
 use crate::text::{Text, text};
@@ -64,6 +66,11 @@ pub(crate) struct Message {
     pub(crate) aggregate_id: String,
     pub(crate) last_failed_at: i64,
     pub(crate) detail: String,
+    /// Whether it was edited and not redriven since. The error is then from before the edit, and the time is the edit's.
+    pub(crate) is_edited: bool,
+    /// Its table and partition key, if it has changed since its first failure, as it does by an edit.
+    #[serde(skip)]
+    changed_in: Option<(String, String)>,
     #[serde(skip)]
     pub(crate) fingerprint: u64,
     #[serde(skip)]
@@ -120,6 +127,7 @@ pub(crate) async fn list(
         aws.gaps.add(text!("only the first messages in quarantine were read; this lists all: ") + all);
     }
 
+    stream::iter(&mut list.messages).for_each_concurrent(CONCURRENT_REQUESTS, |one| one.note_edit(aws)).await;
     list.groups = totals.groups.into_values().collect();
     list.groups.sort_by_key(|group| std::cmp::Reverse(group.messages));
     if let Some(saved) = totals.saved {
@@ -169,6 +177,8 @@ impl Message {
     fn new(case: Case, entry: Summary) -> Self {
         Self {
             fingerprint: case.fingerprint(),
+            is_edited: false,
+            changed_in: (entry.first_failed_at != entry.last_failed_at).then_some((case.table, case.pk)),
             id: case.id,
             consumer: case.owner,
             reason: case.reason,
@@ -178,6 +188,12 @@ impl Message {
             detail: entry.detail,
             event_key: entry.event_key,
         }
+    }
+
+    async fn note_edit(&mut self, aws: &Aws) {
+        let Some((table, pk)) = &self.changed_in else { return };
+        let actions = aws.gaps.note_detail(audit::find(aws, table, pk).await).unwrap_or_default();
+        self.is_edited = audit::is_edit(&actions, self.last_failed_at, &format!("{}: {}", self.reason, self.detail));
     }
 }
 
@@ -193,11 +209,11 @@ impl List {
         self.list.as_deref().filter(|_| reasons.len() == 1 && !reasons.contains(Reason::Unknown.as_str()))
     }
 
-    /// Returns what to type next.
-    pub(crate) fn next(&self) -> Vec<Text> {
+    /// Returns what to type next. `event` is the id of the message to trace, and `which` describes it.
+    pub(crate) fn next(&self, event: &str, which: &str) -> Vec<Text> {
         let (scope, messages) = (&self.scope, count(self.total, "message"));
-        let trace = Suggest::Trace.of("EVENT", scope);
-        let mut next = vec![Text::either("see what to do with one message, with its id for EVENT") + trace.clone()];
+        let trace = Suggest::Trace.of(event, scope);
+        let mut next = vec![Text::either(&format!("see what to do with {which}")) + trace.clone()];
         if let Some(list) = self.repairable() {
             next.push(Text::or(&format!("fix the cause, and send {messages} back")) + Suggest::Redrive.of(list, scope));
         } else {
@@ -207,7 +223,7 @@ impl List {
                 next.push(Text::or(&format!("list those with the reason {reason}, to repair them together")) + list);
             }
         }
-        if next.len() > 1 { next } else { vec![trace.which("says what to do with one message, with its id for EVENT")] }
+        if next.len() > 1 { next } else { vec![trace.which(&format!("says what to do with {which}"))] }
     }
 
     /// Returns the ways to end the messages of each consumer without a redrive.

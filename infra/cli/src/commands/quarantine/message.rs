@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use oncebox::operations::{Entry, PendingCall, PendingCallError, PendingCalls, Quarantine, RedriveError, Replay};
+use oncebox::operations::{
+    Entry, PendingCall, PendingCallError, PendingCalls, Quarantine, QuarantineError, RedriveError, Replay,
+};
 use oncebox::outbox::Destination;
 use oncebox::quarantine::QuarantinedMessage;
 use oncebox::telemetry::redacted_message;
@@ -22,6 +24,9 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a message that was selected stays in quarantine.
 pub(super) const CHANGED: &str = "the message failed again or was edited after it was selected; look at it again";
+
+const FAILED_AGAIN: &str =
+    "the message was sent, but failed again at once, and is back in quarantine; look at its new error";
 
 /// What both kinds of discard say before their question.
 pub(crate) const NO_HANDLER_RUNS: &str = "A discard emits no event, and schedules or cancels no timer. If the handler does any of \
@@ -90,7 +95,13 @@ pub(super) async fn redrive(
         None => queue::url(aws, &message.received_from).await?,
     };
     let destination: Destination = address.parse().map_err(Failure::of("use the stored destination"))?;
-    let sending = replay.redrive(quarantine, entry, &destination, deadline);
+    let sending = async {
+        match replay.redrive(quarantine, entry, &destination, deadline).await {
+            // The consumer was faster than the removal, so the redrive itself has succeeded.
+            Err(RedriveError::Quarantine(QuarantineError::FailedAgain)) => Ok(Outcome::Failed(FAILED_AGAIN.into())),
+            sent => sent.map(|()| Outcome::Done),
+        }
+    };
     let sent = match user {
         Some((table, user)) => {
             let record = audit::record_repair(aws, table, entry, user, audit::REDRIVE).await?;
@@ -99,7 +110,7 @@ pub(super) async fn redrive(
         None => sending.await,
     };
     match sent {
-        Ok(()) => Ok(Outcome::Done),
+        Ok(outcome) => Ok(outcome),
         // A colleague was faster.
         Err(RedriveError::NotFound) => Ok(Outcome::Skipped),
         Err(RedriveError::Changed) => Ok(Outcome::Failed(CHANGED.into())),

@@ -65,9 +65,22 @@ pub(crate) fn is_list(target: &str) -> bool {
     list_path(target).is_some_and(|path| path.is_file())
 }
 
+/// Returns whether a list can have this name.
+pub(super) fn is_name(name: &str) -> bool {
+    name.starts_with(LIST_PREFIX) && name.chars().all(|char| char.is_ascii_alphanumeric() || char == '-')
+}
+
+/// Returns the error of a name that neither a list nor an event has.
+pub(super) fn expired(name: &str) -> Failure {
+    Failure::Usage(text!(
+        "the list {name} has expired, or is on another machine, but its messages can still be in quarantine; the last \
+         {MAX_LISTS} lists are kept for {} days, so reload the page or repeat your `quarantine list`, and use its new command",
+        MAX_LIST_AGE.as_secs() / 86_400
+    ))
+}
+
 fn list_path(name: &str) -> Option<PathBuf> {
-    let is_name = name.starts_with(LIST_PREFIX) && name.chars().all(|char| char.is_ascii_alphanumeric() || char == '-');
-    if is_name { Some(folder().ok()?.join(name)) } else { None }
+    if is_name(name) { Some(folder().ok()?.join(name)) } else { None }
 }
 
 /// Reads a saved list line by line.

@@ -39,6 +39,8 @@ pub(crate) struct Detail {
     pub(crate) receive_count: u32,
     pub(crate) first_failed_at: i64,
     pub(crate) last_failed_at: i64,
+    /// Whether it was edited and not redriven since. The error is then from before the edit, and the last time is the edit's.
+    pub(crate) is_edited: bool,
     pub(crate) bytes: usize,
     /// What people did with the message.
     pub(crate) history: Vec<Action>,
@@ -85,7 +87,13 @@ async fn find(aws: &Aws, system: &System, target: &str, consumer: Option<&str>) 
     if !saved_list::is_list(target) {
         let found = quarantined::find(aws, system, target, consumer).await?;
         let found = Vec::from_iter(found.iter().map(|(table, summary)| Case::new(system, table, summary)));
-        return if found.is_empty() { Err(not_in_quarantine(system, target)) } else { Ok(found) };
+        return if !found.is_empty() {
+            Ok(found)
+        } else if saved_list::is_name(target) {
+            Err(saved_list::expired(target))
+        } else {
+            Err(not_in_quarantine(system, target))
+        };
     }
 
     let mut listed: Vec<Case> = saved_list::read_list(target)?.collect::<Result<_, _>>()?;
@@ -111,6 +119,8 @@ async fn detail(aws: &Aws, case: &Case, reader: Option<&str>) -> Result<Option<D
         audit::record(aws, &case.table, &case.pk, user, "read").await?;
     }
     let with_body = reader.is_some();
+    let history = aws.gaps.note(audit::find(aws, &case.table, &case.pk).await).unwrap_or_default();
+    let is_edited = audit::is_edit(&history, last_failed_at, &format!("{}: {}", message.reason, message.detail));
     Ok(Some(Detail {
         id: case.id.clone(),
         consumer: message.owner,
@@ -124,8 +134,9 @@ async fn detail(aws: &Aws, case: &Case, reader: Option<&str>) -> Result<Option<D
         receive_count: message.receive_count,
         first_failed_at,
         last_failed_at,
+        is_edited,
         bytes: message.body.len(),
-        history: aws.gaps.note(audit::find(aws, &case.table, &case.pk).await).unwrap_or_default(),
+        history,
         body: with_body.then_some(message.body),
         message_attributes: if with_body { message.attributes } else { MessageAttributes::new() },
         message_group: message.message_group.filter(|_| with_body),

@@ -18,10 +18,7 @@ use crate::tables::audit::{self, Action};
 use crate::tables::existing_keys::{self, Partitions};
 use crate::tables::{inbox, quarantined};
 use crate::text::{Text, text};
-use crate::wording::NOT_CONFIRMED;
-
-/// How long after its record an edit can be stored.
-const EDIT_MILLIS: i64 = 60_000;
+use crate::wording::{EDITED, NOT_CONFIRMED};
 
 #[derive(Debug, Default)]
 pub(super) struct Stored {
@@ -134,13 +131,12 @@ impl Tables<'_> {
             stored.steps.push(quarantined(entry));
         }
         let mut failures: BTreeSet<i64> = entries.iter().map(|entry| entry.last_failed_at).collect();
-        let mut last_repair = None;
-        for action @ Action { at, user, name, cause, is_unconfirmed } in &actions {
-            if let Some(cause) = cause {
-                if failures.insert(cause.failed_at) && !is_edit(last_repair, cause.failed_at, &cause.error) {
-                    stored.steps.push(Step::new(Some(cause.failed_at), who, What::FailedEarlier, &cause.error));
-                }
-                last_repair = Some(action);
+        for Action { at, user, name, cause, is_unconfirmed } in &actions {
+            if let Some(cause) = cause
+                && failures.insert(cause.failed_at)
+                && !audit::is_edit(&actions, cause.failed_at, &cause.error)
+            {
+                stored.steps.push(Step::new(Some(cause.failed_at), who, What::FailedEarlier, &cause.error));
             }
             // The record is written first, so the action itself can have failed.
             let what = match name.as_str() {
@@ -172,7 +168,7 @@ impl Tables<'_> {
             is_finally_discarded: is_final,
             was_discarded: has(What::DISCARDED_BEFORE),
             was_edited: audit::was_edited(&actions, entry.first_failed_at),
-            awaits_redrive: is_edit(last_repair, entry.last_failed_at, &error_of(entry)),
+            awaits_redrive: audit::is_edit(&actions, entry.last_failed_at, &error_of(entry)),
             has_several_events: entries.iter().any(Summary::has_several_events),
         };
         Ok(entries.iter().map(|entry| (entry.clone(), history(entry))).collect())
@@ -217,7 +213,7 @@ impl Tables<'_> {
             let table = function.setting(Setting::QuarantineTable);
             step.fingerprint = table.map(|table| quarantined::fingerprint(table, &entry.key, entry.last_failed_at));
             if history.awaits_redrive {
-                step.detail = text!("{}: edited, not yet redriven", step.reason_name());
+                step.detail = text!("{}: {EDITED}", step.reason_name());
             }
         }
     }
@@ -241,13 +237,6 @@ impl Tables<'_> {
         }
         step.conditional = refusal.lifted_by.into_iter().next();
     }
-}
-
-/// Returns whether a failure is only the mark of an edit, which stores the old error with a new time.
-fn is_edit(last_repair: Option<&Action>, failed_at: i64, error: &str) -> bool {
-    let Some(Action { at, name, cause: Some(old), .. }) = last_repair else { return false };
-    let is_rewritten = old.failed_at != failed_at && (0..EDIT_MILLIS).contains(&failed_at.saturating_sub(*at));
-    name == "edit" && old.error == error && is_rewritten
 }
 
 fn error_of(entry: &Summary) -> String {

@@ -205,6 +205,15 @@ pub(in crate::ui) fn replace_question(plan: &Done, replace: &Replace, ids: &[Str
     banner(Tone::Warning, "Confirm the replacement", details)
 }
 
+/// Replaces a question whose dry run has ended early, because its numbers would read as if they were whole.
+pub(crate) fn count_interrupted() -> Markup {
+    let details = html! {
+        p { "You left the page before all messages were checked. Nothing was done." }
+        p { a href="quarantine" { "Select the messages again" } }
+    };
+    banner(Tone::Warning, "The count was interrupted", details)
+}
+
 /// Says that a repair has ended early. Nobody has seen its answer, so the next pages show this.
 pub(crate) fn stopped(done: &Done, number: u64) -> Markup {
     let details = html! {
@@ -241,6 +250,9 @@ pub(crate) fn done(done: &Done, events: &[String]) -> Markup {
         (warnings("Warning for ", &done.warnings))
         (conditional(&done.conditional))
         @for remark in done.remarks() { p { (printable(&remark)) } }
+        @if done.is_interrupted {
+            p { "The work stopped when you left its page. To continue, select the remaining messages in the quarantine." }
+        }
         @for event in events { p { "See the story of " (trace_link(event)) } }
         p { a href="quarantine" { "Back to the quarantine" } }
     };

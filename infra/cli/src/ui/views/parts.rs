@@ -49,13 +49,14 @@ pub(super) fn empty(is_whole: bool, headline: &str, meaning: &str) -> Markup {
     }
 }
 
-/// Shows how far the work is. The page hides it as soon as something follows.
+/// Shows how far the work is. The page hides it as soon as something follows, and shows a notice if nothing does.
 pub(crate) fn progress(Progress { text, share }: &Progress) -> Markup {
     let (done, total) = share.unzip();
     html! {
         div.card.progress role="status" {
             progress aria-label="Progress" value=[done] max=[total] {}
             p { @if text.is_empty() { "Reading the system…" } @else { (text) } }
+            strong.silence { "The tool has gone silent. If it has ended, so has its work. Start " code { "oncebox ui" } " again, and open its address." }
         }
     }
 }

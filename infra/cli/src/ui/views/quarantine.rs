@@ -10,7 +10,7 @@ use super::parts::{Tone, badge, conditional, empty, encoded, next_steps, timesta
 use crate::commands::quarantine::filter::{Filter, TextFilter};
 use crate::commands::quarantine::list::{Group, List, Message};
 use crate::deployment::system::{Function, System};
-use crate::wording::{self, at_least, count, printable};
+use crate::wording::{self, EDITED, at_least, count, printable};
 
 /// `providers` has those of the unknown calls, by the fingerprints of their messages.
 pub(crate) fn page(
@@ -42,7 +42,13 @@ pub(crate) fn page(
                     p.muted { "These are the first " (list.messages.len()) ". Use the filters to see the others." }
                 }
             }
-            section.card { h2 { "In the terminal" } (next_steps(&list.next())) (conditional(&list.discards())) }
+            @if let Some(first) = list.messages.first() {
+                section.card {
+                    h2 { "In the terminal" }
+                    (next_steps(&list.next(&first.id, "the first message")))
+                    (conditional(&list.discards()))
+                }
+            }
         } @else if list.is_filtered() {
             (empty(is_whole, "No message matches", "Clear the filters to see all messages."))
         } @else {
@@ -132,10 +138,11 @@ fn table(messages: &[Message], providers: &BTreeMap<u64, String>, allow_writes: 
                     @if let Some(provider) = &provider { div.muted { "ask " (provider) } }
                 }
                 td.error {
+                    @if message.is_edited { (badge(Tone::Info, EDITED)) " Before the edit: " }
                     (printable(&wording::short(&message.detail))) " "
                     a href=(actions::message_address(&message.id, &message.consumer)) { "Details" }
                 }
-                td.muted { (timestamp(message.last_failed_at)) }
+                td.muted { @if message.is_edited { "edited " } (timestamp(message.last_failed_at)) }
             } } }
         }
     }

@@ -56,6 +56,8 @@ pub(crate) struct Account {
     pub(crate) in_flight: usize,
     /// Requests that contain one of these texts are denied.
     pub(crate) denied: Vec<String>,
+    /// Whether a redriven message is back in quarantine before its removal, whose condition is then false.
+    pub(crate) fails_again: bool,
     /// Requests that contain this text are answered after this time.
     pub(crate) delayed: Option<(String, Duration)>,
     /// Changes the account before the first request that contains this text.
@@ -268,6 +270,13 @@ impl Account {
         if call.input["QueueName"].as_str().is_some_and(|name| self.deleted_queues.contains(name)) {
             answer.status = Some(StatusCode::BAD_REQUEST);
             answer.output = json!(r#"{"__type": "AWS.SimpleQueueService.NonExistentQueue"}"#);
+            return;
+        }
+        if self.fails_again && call.name == "TransactWriteItems" {
+            let reasons = [json!({"Code": "ConditionalCheckFailed"})];
+            answer.status = Some(StatusCode::BAD_REQUEST);
+            answer.output =
+                json!({"__type": "TransactionCanceledException", "CancellationReasons": reasons}).to_string().into();
             return;
         }
         let output = match call.form.strip_prefix("Action=") {
