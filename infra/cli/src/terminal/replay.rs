@@ -32,8 +32,10 @@ impl Print for Replayed {
         if !self.was_explained {
             exceptions(self, screen);
         }
-        screen.list("Held back", self.refusals.causes());
-        screen.conditional(self.refusals.lifted_by());
+        if !self.was_explained || self.has_new_refusals {
+            screen.list("Held back", self.refusals.causes());
+            screen.conditional(self.refusals.lifted_by());
+        }
         if is_forecast {
             screen.before_replay(&self.before_replay);
         }

@@ -87,11 +87,11 @@ async fn only_catch_up_sends_what_is_older_than_the_consumer_and_it_lifts_no_oth
         let mut account = ledger();
         account.links[1].filter = Some(NO_ORDERS.into());
         account.created.extend(new.iter().map(|name| ((*name).to_owned(), now() - DAY)));
-        for id in ["older", "discard", "edit"] {
+        for id in ["older", "discard", "edit", "forgotten"] {
             account.publish("shop", &Event::new(id, id));
         }
         ["discard", "edit"].into_iter().for_each(|action| account.record(BOOK, action, action));
-        account.publish("shop", &Event { occurred_at: now() - 100 * DAY, ..Event::new("forgotten", "o-2") });
+        account.verdicts.insert("forgotten".into(), json!({"verdict": "too_old"}));
         account.publish("shop", &Event { written_at: now() - HOUR, ..Event::new("lost", "o-3") });
         let aws = account.serve().await;
         let sent = || {

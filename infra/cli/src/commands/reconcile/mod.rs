@@ -153,19 +153,19 @@ impl<'a> Reading<'a> {
         Ok(OutboxRetention::new(outbox, kept.ages))
     }
 
-    /// Notes a type that can be mistyped, because it has selected nothing, and no consumer lists it as handled.
+    /// Notes a type that can be mistyped, because it has selected nothing, and the consumers list only other types as handled.
     async fn check_type(&self, events: &Events) {
         let Some(event_type) = events.event_type.as_ref().filter(|_| self.seen < Seen::OfLastMinute) else { return };
+        let mut listed = Vec::new();
         for consumer in self.system.consumers().filter(|consumer| !consumer.is_other_language) {
-            let listed = handled_types::list(self.aws, Some(self.invoker), consumer).await;
-            if listed.ok().flatten().is_some_and(|handlers| handlers.types.contains(event_type)) {
-                return;
-            }
+            listed.extend(handled_types::list(self.aws, Some(self.invoker), consumer).await.ok().flatten());
         }
-        self.aws.gaps.add(format!(
-            "no selected event has the type {event_type}, and no consumer lists a handler for it; check its spelling, also for \
-             upper and lower case"
-        ));
+        if !listed.is_empty() && !listed.iter().any(|handlers| handlers.types.contains(event_type)) {
+            self.aws.gaps.add(format!(
+                "no selected event has the type {event_type}, and no consumer lists a handler for it; check its spelling, \
+                 also for upper and lower case"
+            ));
+        }
     }
 
     /// Says why nothing was compared, if that can hide a loss.

@@ -118,6 +118,9 @@ pub(crate) struct Replayed {
     /// Whether the operator has seen the forecast.
     #[serde(skip)]
     pub(crate) was_explained: bool,
+    /// Whether the replay has held back other events than its forecast.
+    #[serde(skip)]
+    pub(crate) has_new_refusals: bool,
     pub(crate) published: usize,
     /// Event ids and errors of events that were not accepted.
     pub(crate) failed: Vec<(String, String)>,
@@ -198,7 +201,8 @@ pub(crate) async fn run(
         Failure::Failed(text!("{error}, after {published} had been published; to continue, type: ") + next.clone())
     })?;
     (replayed.has_run, replayed.is_unjudged) = (true, replay.missing && aws.gaps.has(Weight::Failure));
-    replayed.refusals = replayed.held_back.refusals(system, replay);
+    let forecast = std::mem::replace(&mut replayed.refusals, replayed.held_back.refusals(system, replay));
+    replayed.has_new_refusals = forecast.causes() != replayed.refusals.causes();
     replayed.next = replayed.is_interrupted.then_some(next);
     Ok(replayed)
 }
