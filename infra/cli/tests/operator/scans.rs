@@ -91,7 +91,10 @@ async fn a_filter_hides_no_selected_event() {
         ("--event", "a/b", 1),
     ] {
         let command = ["replay", "--dry-run", "--until", "2021-01-06", flag, value];
-        assert_eq!(with_and_without_filters(script.clone(), &command).await["events"], events, "{value}");
+        let report = with_and_without_filters(script.clone(), &command).await;
+        // Most are older than the inbox window.
+        let held = report["held_back"][0]["events"].as_array().map_or(0, Vec::len) as u64;
+        assert_eq!(report["events"].as_u64().unwrap() + held, events, "{value}: {report}");
     }
     assert_eq!(with_and_without_filters(script, &["erase", "1", "--dry-run"]).await["erased"][0]["id"], "last");
 }
