@@ -9,12 +9,14 @@ use aws_sdk_sqs::types::QueueAttributeName;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use oncebox_testing::{number, text};
+use oncebox::dynamodb::Item;
+use oncebox_testing::{item, number, text};
 use oncebox_tests::Stack;
 use serde_json::{Value, json};
 
 use crate::support::aws::{patient_stack, queue_name, serve};
-use crate::support::rows::{create_account, create_stock, event, number_of, put_all, quarantined, write, write_with};
+use crate::support::fake::page_of;
+use crate::support::rows::{create_account, create_stock, put_all, quarantined, recent, write, write_with};
 use crate::support::tool::{Run, Tool, wait_for};
 
 /// Returns what a replay would do, such as `["billing: 2 new"]`.
@@ -138,13 +140,8 @@ async fn redrive_and_replay_are_paced_and_continue_after_an_interruption() {
     assert_eq!((status, &second["skipped"]), (0, &first["done"]));
     assert_eq!(sent().await, MESSAGES);
 
-    let published = (0..MESSAGES).map(|number| {
-        let mut event = event(number);
-        event.insert("published_at".to_owned(), number_of(1));
-        event
-    });
-    put_all(&stack.dynamo, stack.name(["tables", "outbox"]), published).await;
-    let first = interrupt(&["replay", "--consumer", "billing"]).await;
+    put_all(&stack.dynamo, stack.name(["tables", "outbox"]), (0..MESSAGES).map(earlier_order)).await;
+    let first = interrupt(&["replay", "--catch-up", "--consumer", "billing"]).await;
     assert_eq!(first["published"], sent().await - MESSAGES);
     let next = first["next"].as_str().unwrap().replace("--rate 10", "--rate 1000 --yes");
     let next = Command::new("sh")
@@ -159,29 +156,31 @@ async fn redrive_and_replay_are_paced_and_continue_after_an_interruption() {
     // The forecast reads both pages, and then the replay only the first one.
     let dynamo = serve(Router::new().fallback(two_pages).with_state(Arc::default())).await;
     let broken = Tool { endpoint: Some(("AWS_ENDPOINT_URL_DYNAMODB", dynamo)), ..Tool::new(&stack, "interruption") };
-    let failed = broken.run(&["replay", "--consumer", "billing", "--yes"]);
+    let failed = broken.run(&["replay", "--catch-up", "--consumer", "billing", "--yes"]);
     let error = String::from_utf8(failed.stderr).unwrap();
     assert_eq!(failed.status.code(), Some(3), "{error}");
     assert!(error.contains("after 1 event had been published") && error.contains("--after"), "{error}");
 }
 
 /// A DynamoDB with published events on each of two pages, whose fourth scan fails.
-async fn two_pages(State(scans): State<Arc<AtomicUsize>>, headers: HeaderMap) -> (StatusCode, String) {
-    if !headers["x-amz-target"].to_str().unwrap().ends_with(".Scan") {
+async fn two_pages(State(scans): State<Arc<AtomicUsize>>, headers: HeaderMap, body: String) -> (StatusCode, String) {
+    if !headers["x-amz-target"].to_str().unwrap().ends_with(".Scan") || body.to_lowercase().contains("quarantine") {
         return (StatusCode::OK, "{}".to_owned());
     }
-    let row = json!({
-        "pk": {"S": "Order#1"}, "sk": {"S": "event-1"}, "body": {"S": "x"}, "route": {"S": "Order"},
-        "event_type": {"S": "OrderPlaced"}, "created_at": {"N": "1"}, "published_at": {"N": "1"}
-    });
     // A replay holds back the last aggregate of a page, because it can continue on the next one.
-    let mut first = row.clone();
-    first["pk"]["S"] = json!("Order#0");
-    let mut page = json!({"Items": [first, row]});
+    let mut page = page_of([0, 1].map(earlier_order));
     match scans.fetch_add(1, Ordering::SeqCst) {
         0 | 2 => page["LastEvaluatedKey"] = json!({"pk": {"S": "Order#1"}, "sk": {"S": "event-1"}}),
         1 => {}
         _ => return (StatusCode::BAD_REQUEST, r#"{"__type": "AccessDeniedException"}"#.to_owned()),
     }
     (StatusCode::OK, page.to_string())
+}
+
+/// Returns a published event from before the stack.
+fn earlier_order(number: usize) -> Item {
+    let mut row = recent(&format!("Order#{number}"), &format!("order-api#event-{number}"));
+    let body = row["body"].as_s().unwrap().replace("Changed", "OrderPlaced");
+    row.extend(item([("event_type", text("OrderPlaced")), ("body", text(body))]));
+    row
 }
