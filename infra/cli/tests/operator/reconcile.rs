@@ -130,11 +130,12 @@ async fn an_aggregate_without_kept_events_is_not_confirmed_but_a_quiet_period_is
             aws.json(&[&["reconcile", "--aggregate", &order.entity.to_lowercase()], narrowing].concat());
         assert!(status == 3 && found["unread"].to_string().contains("has no kept event"), "{found}");
     }
-    for (narrowing, written) in
-        [(["--from", "2100-01-01"], 0), (["--type", "Other"], 0), (["--event", &order.event], 1)]
+    // No consumer handles that type, so it can be mistyped.
+    for (narrowing, expected, written) in
+        [(["--from", "2100-01-01"], 0, 0), (["--type", "Other"], 3, 0), (["--event", &order.event], 0, 1)]
     {
         let (status, found) = aws.json(&[&["reconcile", "--aggregate", &order.entity][..], &narrowing].concat());
-        assert_eq!((status, &found["written"]), (0, &json!(written)), "{found}");
+        assert_eq!((status, &found["written"]), (expected, &json!(written)), "{found}");
     }
 }
 
