@@ -7,12 +7,14 @@ use aws_sdk_dynamodb::types::ScalarAttributeType::{N, S};
 use aws_sdk_dynamodb::types::{
     AttributeDefinition, BillingMode, GlobalSecondaryIndex, KeySchemaElement, KeyType, Projection, ProjectionType,
 };
+use oncebox::consumer::{Consumer, Verdict};
 use oncebox::operations::Timers;
-use oncebox::outbox::{Outbox, Routes, Transaction};
+use oncebox::outbox::{Format, Outbox, Routes, Transaction};
 use oncebox::relay::Sweeper;
+use oncebox_testing::SqsBatch;
 use oncebox_tests::dynamo_client;
 
-use crate::{Fixture, OrderPlaced};
+use crate::{Fixture, OrderPlaced, add, batch};
 
 fn schema(keys: [&str; 2]) -> Option<Vec<KeySchemaElement>> {
     let key = |(name, kind)| KeySchemaElement::builder().attribute_name(name).key_type(kind).build().unwrap();
@@ -43,18 +45,18 @@ impl Fixture {
     }
 
     /// Runs the firing function once, and returns how many timers it has fired.
-    pub(crate) async fn fire_timers(&self) -> usize {
-        let sweeper =
-            Sweeper::new(self.database.clone(), Arc::new(self.publisher.clone()), "outbox", Routes::default());
+    pub(crate) async fn fire_timers(&self, format: Format) -> usize {
+        let publisher = Arc::new(self.publisher.clone());
+        let sweeper = Sweeper::new(self.database.clone(), publisher, "outbox", Routes::default()).format(format);
         sweeper.fire_timers("timers").look_ahead(Duration::ZERO).sweep(self.deadline()).await.unwrap().published
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn setting_cancelling_and_firing_a_timer_have_a_fixed_price() {
+/// Returns the units of an idle run, and those to set, cancel and fire a timer, to apply its event, and to apply any other event.
+async fn units(format: Format) -> [f64; 6] {
     let fixture = Fixture::with_timers().await;
-    let outbox = Outbox::new(fixture.database.clone(), "outbox", "/shop").timers("timers");
-    let units = async |transaction: Transaction| {
+    let outbox = Outbox::new(fixture.database.clone(), "outbox", "/shop").timers("timers").format(format);
+    let commit = async |transaction: Transaction| {
         outbox.commit(transaction).await.unwrap();
         fixture.meter.take().1
     };
@@ -62,15 +64,31 @@ async fn setting_cancelling_and_firing_a_timer_have_a_fixed_price() {
         let event = OrderPlaced { order: order.into(), note: "x".repeat(100) };
         Transaction::new().schedule("unpaid", Duration::from_secs(86_400), event)
     };
-    fixture.fire_timers().await;
+    fixture.fire_timers(format).await;
     let (_, idle) = fixture.meter.take();
-    let first = units(set("o-1")).await;
-    let cancel = units(Transaction::new().cancel::<OrderPlaced>("o-1", "unpaid")).await;
-    units(set("o-2")).await;
+    let first = commit(set("o-1")).await;
+    let cancel = commit(Transaction::new().cancel::<OrderPlaced>("o-1", "unpaid")).await;
+    commit(set("o-2")).await;
     let timers = Timers::new(fixture.database.clone(), "timers");
     timers.fire_now(&timers.of("Order#o-2").await.unwrap()[0], fixture.deadline()).await.unwrap();
     fixture.meter.take();
-    assert_eq!(fixture.fire_timers().await, 1);
+    assert_eq!(fixture.fire_timers(format).await, 1);
     let fire = fixture.meter.take().1 - idle;
-    assert_eq!([idle, first, cancel, fire], [8.5, 3.0, 3.0, 6.0], "units of an idle run, and to set, cancel and fire");
+
+    let consumer = Consumer::new("billing", fixture.database.clone()).inbox("inbox").timers("timers").on(add);
+    let consumer = consumer.build().unwrap();
+    let apply = async |batch: String| {
+        fixture.meter.take();
+        assert_eq!(consumer.process(&batch, fixture.deadline()).await.unwrap()[0].verdict, Verdict::Applied);
+        fixture.meter.take().1
+    };
+    let row = fixture.database.store().scan("outbox", None, None).await.unwrap().items.remove(0);
+    let fired = apply(SqsBatch::standard("billing").record("m-0", row["body"].as_s().unwrap()).to_json()).await;
+    [idle, first, cancel, fire, fired, apply(batch([(1, "o-3".to_owned())])).await]
+}
+
+#[tokio::test(start_paused = true)]
+async fn setting_cancelling_and_firing_a_timer_have_a_fixed_price() {
+    let expected = [[8.5, 3.0, 3.0, 6.0, 4.0, 4.0], [8.5, 3.0, 3.0, 6.0, 9.0, 4.0]];
+    assert_eq!([units(Format::V9).await, units(Format::V10).await], expected);
 }

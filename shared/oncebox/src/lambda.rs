@@ -10,6 +10,7 @@ use lambda_runtime::{Context, Diagnostic, LambdaEvent, service_fn};
 use serde_json::value::RawValue;
 
 use crate::dynamodb::Database;
+use crate::store::place::note_function;
 use crate::telemetry::IN_INVOCATION;
 use crate::time::Deadline;
 
@@ -70,6 +71,7 @@ where
     let handle = &handle;
     start();
     lambda_runtime::run(service_fn(move |event: LambdaEvent<Box<RawValue>>| async move {
+        note_function(&event.context.invoked_function_arn);
         let result = invoke(handle(event.payload, deadline(&event.context, database))).await?;
         result.map_err(Into::<Diagnostic>::into)
     }))

@@ -119,7 +119,7 @@
 //! [`Effects::schedule`] sets a timer that emits an event when it is [due](outbox::Due), and [`Effects::cancel`] deletes the
 //! timer. Both commit with your writes, and `Transaction` has them too. They need the setting `TIMERS_TABLE`.
 //!
-//! A timer can fire just before you cancel it. The handler of its event must therefore check the entity's state.
+//! A timer takes effect when a consumer commits its event. A cancel or a new due time that commits earlier wins.
 //!
 //! # Call another service
 //! A handler returns the call, and the consumer makes it:

@@ -15,6 +15,7 @@ mod since_4df894d4;
 mod since_732a9cd;
 mod since_credentials;
 mod since_f67e256;
+mod since_fired_timers;
 mod since_last_rows;
 mod since_secrets;
 
@@ -29,7 +30,8 @@ scenarios!(
     since_2a2cfa33,
     since_credentials,
     since_last_rows,
-    since_secrets
+    since_secrets,
+    since_fired_timers
 );
 
 fn frozen<T: serde::de::DeserializeOwned>(name: &str) -> T {

@@ -1,6 +1,8 @@
 //! Timers, from the commit that schedules them to the effect of their event.
 
 mod calendars;
+mod cancels;
+mod claims;
 mod consumers;
 mod durations;
 mod firing;

@@ -10,6 +10,7 @@ use oncebox::http::Response;
 use oncebox_testing::{Given, Run};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const FAILURES: [Failure; 4] = [
@@ -143,6 +144,38 @@ fn a_stored_request_that_arrives_last_is_corrected() {
             assert_eq!(run.events::<DocumentOutdated>().len(), 1);
         });
     }
+}
+
+#[test]
+fn a_slow_resend_that_lands_after_a_later_one_is_corrected() {
+    system(tables()).seeds([0]).run(|run| {
+        let (index, locked) = (SearchIndex::default(), Arc::new(Mutex::new("")));
+        let (server, names) = (index.clone(), locked.clone());
+        run.provider("SEARCH").always(move |request| {
+            let body = request.body().unwrap().as_bytes().unwrap();
+            let document: Value = serde_json::from_slice(body).unwrap();
+            if names.lock().unwrap().contains(&text(&document["name"])) {
+                return Response::new(429, "").into();
+            }
+            server.receive("rake", Some(document))
+        });
+        // The request with the first name lands after the second, and so causes a resend.
+        for (first, second, before, after) in [("A", "B", "A", "B"), ("C", "D", "BC", "B")] {
+            *locked.lock().unwrap() = before;
+            for name in [first, second] {
+                save(run, "rake", name, None);
+                run.wait(Duration::ZERO);
+            }
+            *locked.lock().unwrap() = after;
+            run.wait(Duration::from_secs(1800));
+        }
+        assert_eq!(index.documents()["rake"]["name"], "D");
+        assert_eq!(run.events::<DocumentOutdated>().len(), 2);
+
+        *locked.lock().unwrap() = "";
+        assert_equal_copies(run, &index);
+        assert_eq!(run.events::<DocumentOutdated>().len(), 3);
+    });
 }
 
 #[test]

@@ -96,6 +96,12 @@ impl<S: Clone + Send + Sync + 'static> Scenario<Consumer<S>> {
         self.each("stale", |record| record.result.verdict == Verdict::Stale)
     }
 
+    /// Checks that the event's timer was cancelled or set again before any consumer applied the event.
+    #[track_caller]
+    pub fn then_cancelled(self) -> Self {
+        self.each("cancelled", |record| record.result.verdict == Verdict::Cancelled)
+    }
+
     /// Checks that the consumer has no handler for the event type.
     #[track_caller]
     pub fn then_unhandled(self) -> Self {

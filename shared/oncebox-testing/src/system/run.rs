@@ -152,11 +152,15 @@ impl Run {
         self.kit.memory().value(table, key).unwrap_or_default()
     }
 
-    /// Returns the items of a table as JSON, in the order of their keys.
+    /// Returns the items of a table as JSON, in the order of their keys. Of the timers table, it returns only the timers that wait.
     #[must_use]
     #[track_caller]
     pub fn items(&self, table: &str) -> Vec<Value> {
-        self.kit.memory().values(table)
+        let mut items: Vec<Value> = self.kit.memory().values(table);
+        if table == self.kit.setting("TIMERS_TABLE") {
+            items.retain(|row| row.get("due_at").is_some());
+        }
+        items
     }
 
     /// Returns the events of type `E` that producers and consumers have committed, in that order.

@@ -13,7 +13,7 @@ use super::response::Response;
 use super::state::{NextStep, incomplete, unknown};
 use crate::dynamodb::{Item, WriteError};
 use crate::effect::error::HandlerError;
-use crate::engine::{Committer, Delivery, Verdict, id_reused, unless_stopped};
+use crate::engine::{Committer, Delivery, OwnChange, Verdict, id_reused, unless_stopped};
 use crate::inbox::{InboxKey, TransactionFailure};
 use crate::lambda::drop_panic;
 use crate::mistakes::Stop;
@@ -31,6 +31,9 @@ const MAX_COMMIT_TIME: Duration = Duration::from_secs(2);
 const MIN_COMMIT_TIME: Duration = Duration::from_millis(250);
 /// How long releasing a lease can take; if that fails, the lease expires.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The position of the pending call in the transaction that stores it. The check of the event's timer follows.
+const CALL_ROW: usize = INBOX_ROW + 1;
 
 /// The call of one delivery.
 pub(crate) struct Execution<'a> {
@@ -139,6 +142,7 @@ impl Execution<'_> {
                 pending = self.take_over(existing);
             }
             let Err(error) = self.store(&inbox_key, &pending, replaces.as_deref()).await? else {
+                self.delivery.note_claimed();
                 let sends_again = self.plan.idempotency == Idempotency::None(OnUnknown::SendAgain);
                 if sends_again && replaces.is_some() && matches!(step, NextStep::Send) {
                     self.delivery.trace.call_repeated();
@@ -161,7 +165,14 @@ impl Execution<'_> {
                     }
                     return Err(Verdict::failed(&error));
                 }
-                TransactionFailure::ConditionFailed(_) => {}
+                TransactionFailure::ConditionFailed(positions) => {
+                    if positions.contains(&(CALL_ROW + 1)) {
+                        self.committer.check_timer(self.delivery).await?;
+                    }
+                    if !positions.contains(&CALL_ROW) {
+                        continue;
+                    }
+                }
             }
             let Some(row) = self.existing(&pending, &error).await? else {
                 // The other delivery has finished in the meantime.
@@ -223,7 +234,7 @@ impl Execution<'_> {
         }
     }
 
-    /// Stores `pending`, on the condition that the inbox key does not exist.
+    /// Stores `pending`, on the condition that the inbox key does not exist. That claims the event of a timer.
     async fn store(
         &self,
         inbox_key: &InboxKey,
@@ -233,20 +244,23 @@ impl Execution<'_> {
         let check = inbox_key.check_absent();
         #[cfg(feature = "fault-injection")]
         let check = self.committer.sabotage.weaken_check(check);
-        let actions = check
+        let mut actions = check
             .build()
             .and_then(|check| {
                 let check = TransactWriteItem::builder().condition_check(check).build();
-                Ok([check, pending.put(self.table, replaces)?])
+                Ok(vec![check, pending.put(self.table, replaces)?])
             })
             .map_err(|error| Verdict::Permanent(error.to_string()))?;
+        if let Some(claim) = self.delivery.claim() {
+            claim.protect(&mut actions, OwnChange::None)?;
+        }
         let database = self.committer.database.with_few_refusals();
         Ok(database.transact(&actions, self.delivery.deadline.halfway(database.now())).await)
     }
 
     /// Returns the row that prevented the write.
     async fn existing(&self, pending: &PendingCall, error: &WriteError) -> Result<Option<Item>, Verdict> {
-        if let Some(row) = error.item(1) {
+        if let Some(row) = error.item(CALL_ROW) {
             return Ok(Some(row.clone()));
         }
         let row = self.committer.database.get(self.table, pending.key()).await;

@@ -170,6 +170,11 @@ impl Processor {
             }
             InboxLookup::NotRead | InboxLookup::NotFound => {}
         }
+        if self.note_timer(handler, delivery)
+            && let Err(verdict) = Box::pin(committer.check_timer(delivery)).await
+        {
+            return verdict;
+        }
 
         let run = |reads| {
             crate::fault::panic_point("handler-panic");
@@ -183,7 +188,23 @@ impl Processor {
             Err(verdict) if delivery.receive_count <= 1 => self.unless_applied(verdict, delivery).await,
             Ok(verdict) | Err(verdict) => verdict,
         };
+        // The handler can have rejected the event because of a cancel that was committed while it ran.
+        if matches!(verdict.action(), MessageAction::Quarantine(_))
+            && delivery.must_claim()
+            && let Err(verdict) = Box::pin(committer.check_timer(delivery)).await
+        {
+            return verdict;
+        }
         committer.with_stop(verdict, delivery).await
+    }
+
+    /// Notes the timer that has fired the event, and returns whether it must be read before the handler runs.
+    pub(super) fn note_timer(&self, handler: &dyn PreparedHandler, delivery: &Delivery<'_>) -> bool {
+        #[cfg(feature = "http")]
+        let call = || self.calls.address(&self.committer, delivery.event);
+        #[cfg(not(feature = "http"))]
+        let call = || None;
+        self.committer.note_timer(handler.needs_inbox(), call, delivery)
     }
 
     /// Commits what one run of the handler has returned. The error is the verdict of work that is not [accepted](Self::accept).

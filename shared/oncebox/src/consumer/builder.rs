@@ -164,6 +164,7 @@ impl Consumer {
             items_only: false,
             measured_items: Arc::default(),
             outbox: None,
+            timers: None,
             restore_spans: Spans::default(),
             #[cfg(feature = "fault-injection")]
             sabotage: crate::fault::Sabotage::default(),
@@ -284,6 +285,9 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
             Some(table) => builder = builder.inbox_in(table),
             None => builder.inner.processor.committer.inbox = None,
         }
+        if let Some(table) = &config.timers_table {
+            builder = builder.timers(table.as_str());
+        }
         builder.inner.processor.max_receive_count = config.max_receive_count;
         #[cfg(feature = "http")]
         builder.inner.processor.calls.configure(config);
@@ -350,6 +354,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// Without inbox rows, the consumer and the CLI also know less:
     /// * A `Change` skips a different event with the same source, id and aggregate as a duplicate, instead of
     ///   quarantining it.
+    /// * The event of a timer is applied even if the timer was cancelled after it had fired.
     /// * If the handler rejects a copy of an applied event, the copy is quarantined.
     /// * A duplicate counts as `Applied` if the response to its write is lost. Its effect still happens once.
     /// * `oncebox trace` cannot show when an event was applied. It can only ask the consumer whether it was, which
@@ -381,6 +386,16 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// Sets the outbox, which handlers need to emit events.
     pub fn outbox(mut self, outbox: Outbox) -> Self {
         self.inner.processor.committer.outbox = Some(outbox);
+        self
+    }
+
+    /// Sets the timers table (default: that of the [outbox](Self::outbox)). Without one, the consumer also applies the event of a
+    /// timer that was cancelled after it had fired.
+    ///
+    /// If you call [`Consumer::handle`] from a runtime of your own, pass the table's ARN. The consumer otherwise does not know its
+    /// account, and cannot tell its table from one with the same name in another account.
+    pub fn timers(mut self, table: impl Into<Arc<str>>) -> Self {
+        self.inner.processor.committer.timers = Some(table.into());
         self
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::config::{CallInterval, Config};
 use crate::call::pending::PendingCall;
 use crate::call::{ClientCall, Execution, Gates, check_not_pending};
+use crate::dynamodb::Item;
 use crate::effect::Effects;
 use crate::engine::{Attempt, Committer, Delivery, Verdict};
 use crate::event::Envelope;
@@ -169,6 +170,11 @@ impl Calls {
         // The call is noted when it has its response.
         notes.has_met_outage.fetch_or(notes.call.get().is_none(), Ordering::Relaxed);
         verdict
+    }
+
+    /// Returns the table and the key of the event's pending call, if the consumer makes calls.
+    pub(super) fn address(&self, committer: &Committer, event: &Envelope) -> Option<(Arc<str>, Item)> {
+        Some((self.table.clone()?, PendingCall::key_of(&committer.consumer, event)))
     }
 
     /// Checks that the event has no pending call, before it gets a result without one.

@@ -34,6 +34,8 @@ pub struct Config {
     inbox_attributes: InboxTable,
     /// `QUARANTINE_TABLE`.
     pub quarantine_table: String,
+    /// `TIMERS_TABLE`, in which the consumer checks that the timer of an event was not cancelled.
+    pub(super) timers_table: Option<String>,
     /// `MAX_RECEIVE_COUNT`, if it is set, as in the queue's redrive policy.
     pub max_receive_count: Option<NonZeroU32>,
     /// See [`Retention`] for its settings.
@@ -80,6 +82,7 @@ impl Config {
             inbox_table: inbox.as_ref().map(|inbox| inbox.name().to_owned()),
             inbox_attributes: inbox.unwrap_or_else(|| InboxTable::new("")),
             quarantine_table: reader.string("QUARANTINE_TABLE"),
+            timers_table: reader.optional("TIMERS_TABLE"),
             max_receive_count: reader.optional("MAX_RECEIVE_COUNT"),
             retention: Retention::read(reader),
             circuit_breaker: reader.optional("CIRCUIT_BREAKER"),

@@ -20,6 +20,7 @@ use crate::engine::{
     Delivery, InboxLookup, MessageAction, ReceiptNotes, RecordTrace, Verdict, id_reused, in_event_scope,
 };
 use crate::event::{Envelope, Malformed};
+use crate::inbox::Receipt;
 use crate::json::FromFields;
 use crate::mistakes::Stop;
 use crate::planner::Coordinator;
@@ -47,7 +48,8 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
     ///
     /// The handlers run, and what they return is compared with the stored items. [`Verdict::Applied`] means that the
     /// consumer has not applied the event yet. Conditions that a handler sets are not evaluated, because only DynamoDB
-    /// can do that. If a table cannot be read, the verdict is [`Verdict::Transient`].
+    /// can do that. If a table cannot be read, the verdict is [`Verdict::Transient`]. The event of a cancelled timer stays
+    /// [`Verdict::Cancelled`] after the consumer has dropped it, although a delivery would then be a duplicate.
     ///
     /// Effects without an inbox row need `dynamodb:GetItem` on their tables. A message with several events gets the
     /// verdict of a failed event, if there is one.
@@ -150,11 +152,18 @@ impl Processor {
             committer.read_row(delivery.event, delivery.now).await?.filter(|row| !committer.may_be_lost(row))
         {
             delivery.notes.note_duplicate(&row);
-            return Err(Verdict::Duplicate);
+            // The operator's tool would otherwise report a cancelled event as applied.
+            let is_cancelled = Receipt::read(&row).is_some_and(|receipt| receipt.cancelled);
+            return Err(if is_cancelled { Verdict::Cancelled } else { Verdict::Duplicate });
+        }
+
+        let handler = handler?;
+        if self.note_timer(handler.as_ref(), delivery) && committer.read_timer(delivery).await?.is_some() {
+            return Err(Verdict::Cancelled);
         }
 
         let run = delivery.turn.begin_run();
-        let (work, _) = run.clone().watch(handler?.run(Reads::for_run(committer.database.clone(), run))).await;
+        let (work, _) = run.clone().watch(handler.run(Reads::for_run(committer.database.clone(), run))).await;
         if !work.as_ref().is_ok_and(Work::is_effects) {
             delivery.turn.step_aside();
         }

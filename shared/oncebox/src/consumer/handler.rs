@@ -372,6 +372,9 @@ pub(super) trait AnyHandler: Send + Sync {
 /// A handler with its event, which can run more than once.
 pub(super) trait PreparedHandler: Send + Sync {
     fn run(&self, reads: Reads) -> BoxFuture<'_, Result<Work, HandlerError>>;
+
+    /// Returns whether the handler can return something that always has an inbox row.
+    fn needs_inbox(&self) -> bool;
 }
 
 /// Implements [`AnyHandler`] for the handler `H` of event type `E`.
@@ -428,5 +431,9 @@ where
     fn run(&self, reads: Reads) -> BoxFuture<'_, Result<Work, HandlerError>> {
         let output = self.typed.handler.call(self.message.clone(), reads, S::clone(&self.typed.state));
         Box::pin(async move { output.await.map(sealed::IntoWork::into_work) })
+    }
+
+    fn needs_inbox(&self) -> bool {
+        <H::Output as sealed::IntoWork>::NEEDS_INBOX
     }
 }

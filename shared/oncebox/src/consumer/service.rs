@@ -149,6 +149,7 @@ impl<S: Clone + Send + Sync + 'static> ConsumerService<S> {
         context: lambda_runtime::Context,
     ) -> BoxFuture<'static, Result<ServiceResponse, InvocationError>> {
         let Self { consumer, flush, timeout } = self.clone();
+        crate::store::place::note_function(&context.invoked_function_arn);
         // The timer of a layer starts now too, not when the future is polled.
         let limit = Deadline::after(consumer.database().now(), timeout);
         Box::pin(async move {

@@ -84,6 +84,8 @@ impl Effects {
 
     /// Sets a timer that emits `event` when it is [due](Due), as [`Transaction::schedule`](crate::outbox::Transaction::schedule)
     /// does. The event inherits like one that is [emitted](Self::emit). The consumer needs an outbox with a timers table.
+    ///
+    /// If the handler sets the timer of its own event again, and that timer has been cancelled, the other effects commit without it.
     pub fn schedule(mut self, name: impl Into<String>, due: impl Into<Due>, event: impl Into<Emit>) -> Self {
         self.outgoing.schedule(name.into(), due.into(), event.into());
         self
@@ -91,7 +93,7 @@ impl Effects {
 
     /// Cancels the timer `name` for the event `E` of an aggregate, if there is one.
     ///
-    /// A timer that has just fired cannot be cancelled, so the handler of `E` must check the entity's state too.
+    /// That also drops an event which the timer has already fired, unless a consumer has committed effects or stored a call for it.
     pub fn cancel<E: Event>(mut self, aggregate_id: impl Display, name: impl Into<String>) -> Self {
         self.outgoing.cancel::<E>(aggregate_id, name.into());
         self

@@ -14,7 +14,7 @@ use crate::planner::{FIRST_WRITE, INBOX_ROW, PendingCommit};
 use crate::store::Address;
 use crate::table::{Consequence, Intent};
 
-const NO_INBOX: &str = "the consumer has no inbox table; set INBOX_TABLE";
+pub(super) const NO_INBOX: &str = "the consumer has no inbox table; set INBOX_TABLE";
 
 impl Committer {
     /// Commits the inbox key, the effects, the emitted events and `end_call`, which ends an HTTP call, in one

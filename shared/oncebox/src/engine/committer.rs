@@ -24,6 +24,8 @@ pub(crate) struct Committer {
     pub(crate) items_only: bool,
     pub(crate) measured_items: Arc<MeasuredItems>,
     pub(crate) outbox: Option<Outbox>,
+    /// The timers table. Without it, that of the outbox counts.
+    pub(crate) timers: Option<Arc<str>>,
     pub(crate) restore_spans: Spans,
     #[cfg(feature = "fault-injection")]
     pub(crate) sabotage: crate::fault::Sabotage,

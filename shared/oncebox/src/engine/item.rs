@@ -155,7 +155,7 @@ impl Committer {
             if let Ok(Some(verdict)) | Err(verdict) = self.find_in_inbox(delivery.event, delivery.now).await {
                 return Attempt::Done(verdict);
             }
-            if outgoing.as_ref().is_none_or(Outgoing::is_empty) {
+            if outgoing.as_ref().is_none_or(|outgoing| outgoing.is_empty() && !delivery.must_claim()) {
                 return self.write_alone(effect, delivery).await;
             }
             None

@@ -6,6 +6,7 @@ use std::sync::{Mutex, OnceLock};
 use aws_sdk_dynamodb::types::TransactWriteItem;
 use jiff::Timestamp;
 
+use super::claim::Claim;
 use super::wait::{Comparison, Obstacle};
 use crate::dynamodb::Item;
 use crate::effect::{ConditionalEffect, WriteKind, is_dated_marker};
@@ -22,6 +23,8 @@ pub(crate) struct ReceiptNotes {
     /// Set if the delivery is a redo.
     pub(super) loss: OnceLock<Box<Loss>>,
     pub(crate) call: OnceLock<Box<CallReceipt>>,
+    /// Set if a timer has fired the event.
+    pub(super) claim: Mutex<Option<Box<Claim>>>,
     /// Whether DynamoDB or a provider has failed, which no other event can change.
     pub(crate) has_met_outage: AtomicBool,
     /// Whether a dry run has found the inbox row of a final discard.

@@ -24,11 +24,13 @@ const MAX_HOPS: u64 = 100;
 pub(super) struct OutboxRows {
     rows: Vec<Row>,
     countdowns: Countdowns,
+    /// The position of the action that checks the event's own timer, counted from the end, because checks of reads come before it.
+    timer_check: Option<usize>,
 }
 
 impl Committer {
     /// Returns the actions of a transaction in this order: the inbox row if there is a `key`, the writes, the events and
-    /// timers, and `end_call`. `fingerprint` is `None` if a restore could lose nothing of it.
+    /// timers, the claim of a timer's event, and `end_call`. `fingerprint` is `None` if a restore could lose nothing of it.
     pub(super) fn build(
         &self,
         key: Option<&InboxKey>,
@@ -39,7 +41,14 @@ impl Committer {
         delivery: &Delivery<'_>,
     ) -> Result<(Vec<TransactWriteItem>, OutboxRows), Verdict> {
         let row = key.map(|key| self.inbox_put(key, fingerprint, &mut outgoing, delivery)).transpose()?;
-        let (rows, puts) = self.outbox_rows(outgoing, delivery)?;
+        // The receipt has counted a scheduling that is left out here, because a redo's handler returns it too.
+        let claim = delivery.claim().filter(|_| fingerprint.is_some() || !outgoing.is_empty());
+        let claim = claim.map(|claim| (claim.own_change(&mut outgoing), claim));
+        let (mut rows, mut puts) = self.outbox_rows(outgoing, delivery)?;
+        if let Some((change, claim)) = claim {
+            let position = claim.protect(&mut puts, change)?;
+            rows.timer_check = position.map(|position| puts.len() + usize::from(end_call.is_some()) - position);
+        }
 
         let mut actions = writes().map_err(Verdict::Permanent)?;
         if let Some(row) = row {
@@ -55,7 +64,7 @@ impl Committer {
     pub(super) async fn transact(
         &self,
         mut commit: Box<PendingCommit>,
-        OutboxRows { rows, countdowns }: OutboxRows,
+        OutboxRows { rows, countdowns, timer_check }: OutboxRows,
         delivery: &Delivery<'_>,
         explain: impl FnOnce(&WriteError) -> Attempt,
     ) -> Attempt {
@@ -73,6 +82,11 @@ impl Committer {
             Err(NotCommitted::Outdated) => return Attempt::Outdated,
             Err(NotCommitted::Failed(error)) => {
                 delivery.notes.has_met_outage.fetch_or(!error.is_definite(), Ordering::Relaxed);
+                let timer_check = timer_check.and_then(|from_end| error.reasons().len().checked_sub(from_end));
+                // The timer outranks the handler's conditions, which its cancel can have made false.
+                if timer_check.is_some_and(|at| error.condition_failed(at)) && !error.condition_failed(INBOX_ROW) {
+                    return Box::pin(self.check_timer(delivery)).await.map_or_else(Attempt::Done, |()| Attempt::Rerun);
+                }
                 return explain(&error);
             }
         }
@@ -144,6 +158,6 @@ impl Committer {
             }
             rows.extend(outbox.change_timer(timer, &mut actions, &mut countdowns).map_err(Verdict::Permanent)?);
         }
-        Ok((OutboxRows { rows, countdowns }, actions))
+        Ok((OutboxRows { rows, countdowns, timer_check: None }, actions))
     }
 }

@@ -15,6 +15,8 @@ pub enum Verdict {
     Duplicate,
     /// The item already has a newer state, so nothing was written.
     Stale,
+    /// A timer has fired the event, and was cancelled or set again before any consumer applied it. Nothing was written.
+    Cancelled,
     /// The consumer has no handler for this event type.
     Unhandled,
     /// A temporary error, after which the message is retried.
@@ -56,6 +58,7 @@ impl Verdict {
             Self::Applied => ("applied", "Applied", MessageAction::Acknowledge),
             Self::Duplicate => ("duplicate", "Duplicate", MessageAction::Acknowledge),
             Self::Stale => ("stale", "Stale", MessageAction::Acknowledge),
+            Self::Cancelled => ("cancelled", "Cancelled", MessageAction::Acknowledge),
             Self::Unhandled => ("unhandled", "Unhandled", MessageAction::Acknowledge),
             Self::AlreadyQuarantined => ("already_quarantined", "AlreadyQuarantined", MessageAction::Acknowledge),
             Self::Transient(_) => ("transient", "Transient", MessageAction::Retry),

@@ -94,7 +94,7 @@ impl Env {
     /// |---|---|
     /// | `INBOX_TABLE`, `QUARANTINE_TABLE` | Required. |
     /// | `OUTBOX_TABLE`, `ROUTES` | Let handlers emit events. Their source is `EVENT_SOURCE`, or else `name`. |
-    /// | `TIMERS_TABLE` | With the outbox, lets handlers schedule and cancel timers. |
+    /// | `TIMERS_TABLE` | Drops the events of cancelled timers. With the outbox, it lets handlers schedule and cancel timers. |
     /// | `PENDING_CALLS_TABLE` | Lets handlers return calls. |
     /// | `CONSUMER_NAME` | If it is set, it must be `name`. |
     /// | `MAX_RECEIVE_COUNT` | If it is set, it must fit the retry window. |

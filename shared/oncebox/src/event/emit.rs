@@ -100,7 +100,7 @@ impl Emit {
     /// An emitted event does not inherit these extensions, so set them yourself if it needs them:
     /// * Extensions with an empty value, or with an invalid name such as `tenantId`.
     /// * Extensions that describe a single event: `authclaims`, `authid`, `authtype`, `dataref`, `expirytime`,
-    ///   `partitionkey`, `recordedtime`, `sampledrate`, `sequencetype` and `timersetat`.
+    ///   `partitionkey`, `recordedtime`, `sampledrate`, `sequencetype`, `firedtimer` and `timersetat`.
     /// * Extensions that describe one delivery, unless they are message attributes: `deliveryattempt`, `deliverycount`,
     ///   `deprecated`, `deprecationfrom`, `deprecationmigration`, `deprecationsunset`, `dssematerial`, `expiration`,
     ///   `expirationtime`, `expiresat`, `pubsubname`, `receivecount`, `redelivered`, `replyto`, `retrycount`,

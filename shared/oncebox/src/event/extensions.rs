@@ -26,6 +26,8 @@ pub(crate) const MAX_ATTRIBUTES: usize = 8;
 const MAX_NAME: usize = 256;
 /// The extension with the time of the commit that has set a timer in the past.
 pub(crate) const TIMER_SET_AT: &str = "timersetat";
+/// The extension that names the row of the timer which has fired the event.
+pub(crate) const FIRED_TIMER: &str = "firedtimer";
 /// What CloudEvents and oncebox define.
 const RESERVED: [&str; 17] = [
     "specversion",
@@ -47,7 +49,7 @@ const RESERVED: [&str; 17] = [
     "hops",
 ];
 /// Extensions of the CloudEvents project and of oncebox that describe a single event, and would be wrong on the next one.
-const OF_ONE_EVENT: [&str; 10] = [
+const OF_ONE_EVENT: [&str; 11] = [
     "authclaims",
     "authid",
     "authtype",
@@ -57,6 +59,7 @@ const OF_ONE_EVENT: [&str; 10] = [
     "recordedtime",
     "sampledrate",
     "sequencetype",
+    FIRED_TIMER,
     TIMER_SET_AT,
 ];
 /// What brokers and frameworks add about one delivery, and further extensions of the CloudEvents project.

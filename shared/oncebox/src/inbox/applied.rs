@@ -15,6 +15,8 @@ pub struct AppliedEvent {
     pub is_redone: bool,
     /// Whether an operator has discarded the event finally. It then has had no effect, and `applied_at` is the time of the discard.
     pub is_discarded: bool,
+    /// Whether the event's timer was cancelled or set again in time. The event then has had no effect either.
+    pub is_cancelled: bool,
 }
 
 impl AppliedEvent {
@@ -48,6 +50,7 @@ impl AppliedEvent {
             applied_at: row.number(row::PROCESSED_AT).unwrap_or_default(),
             is_redone: Receipt::read(&row).and_then(|receipt| receipt.redone).is_some_and(|redone| !redone.settled),
             is_discarded: Receipt::is_discard(&row),
+            is_cancelled: Receipt::read(&row).is_some_and(|receipt| receipt.cancelled),
         }))
     }
 }

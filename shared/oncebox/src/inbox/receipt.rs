@@ -34,6 +34,9 @@ pub(crate) struct Receipt {
     /// Whether an operator has discarded the event finally, so that no handler has run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) discarded: bool,
+    /// Whether the event's timer was cancelled or set again before any consumer claimed the event, so that it has had no effect.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) cancelled: bool,
     /// Whether a redo had no write, although an earlier transaction of the event may have had some.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) empty_redo: bool,
@@ -223,6 +226,11 @@ impl Receipt {
     /// keeps them from taking it for a row that [only points](Self::without_writes) to another one.
     pub(crate) fn of_discard(at: i64, within: u32) -> Self {
         Self { at, within, discarded: true, ..Self::without_writes() }
+    }
+
+    /// Returns the receipt of an event whose timer was cancelled. Earlier releases treat it like [that of a discard](Self::of_discard).
+    pub(crate) fn of_cancel(at: i64, within: u32) -> Self {
+        Self { at, within, cancelled: true, ..Self::without_writes() }
     }
 
     /// Returns whether no transaction of the event has had a write. After a redo, `wrote` does not show that, because it is still

@@ -65,7 +65,7 @@ pub(crate) trait DirectPublisher: Debug + Send + Sync {
 pub struct Outbox {
     pub(crate) database: Database,
     pub(crate) table: Arc<str>,
-    pub(super) timers: Option<Arc<str>>,
+    pub(crate) timers: Option<Arc<str>>,
     source: Arc<str>,
     /// The inbox, and the database through which its rows have either stored format.
     pub(super) inbox: Option<(InboxTable, Database)>,

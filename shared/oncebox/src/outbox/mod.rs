@@ -29,6 +29,7 @@ mod countdown;
 mod decide;
 mod destination;
 mod escape;
+pub(crate) mod fired;
 mod format;
 mod repeated;
 mod restored;

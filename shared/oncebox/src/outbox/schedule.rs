@@ -2,10 +2,13 @@
 
 use aws_sdk_dynamodb::types::{Delete, Put, TransactWriteItem};
 
-use super::{Countdowns, Outbox, Row};
+use super::fired::{FiredTimer, MARK_PREFIX};
+use super::{Countdowns, Format, Outbox, Row, names};
 use crate::effect::TimerChange;
 use crate::event::extensions::TIMER_SET_AT;
 use crate::mistakes::Mistake;
+use crate::store::attributes::Attributes;
+use crate::store::place::Place;
 use crate::store::{Address, ItemId, check_size};
 
 const NO_TABLE: &str = "a timer needs the timers table; set TIMERS_TABLE, or call Outbox::timers";
@@ -21,7 +24,8 @@ impl Outbox {
 
     /// Returns the timer that an action sets or cancels, if it does.
     pub(crate) fn timer_at(&self, address: Address<'_>) -> Option<ItemId> {
-        (address.table == self.timers.as_deref()?)
+        let is_mark = || address.attributes.string(names::PK).is_some_and(|key| key.starts_with(MARK_PREFIX));
+        (address.table == self.timers.as_deref()? && !is_mark())
             .then(|| ItemId::new(address.table, &super::timer::key_of(address.attributes)))
     }
 
@@ -51,23 +55,31 @@ impl Outbox {
             return Ok(None);
         };
         let now = self.database.now();
-        let Some(time) = due.time(now).map_err(invalid)? else {
-            let (row, put) = self.add_event(event)?;
-            actions.extend([delete()?, put]);
-            return Ok(Some(row));
+        let mut fire = |row: Row| {
+            let (row, change) = if self.format >= Format::V10 {
+                let (row, fired) = FiredTimer::announce(&row, &key.item(), Place::of(table), &self.routes, now)?;
+                (row, fired.put(&key.event_type, table, now).map_err(|error| error.to_string())?)
+            } else {
+                (row, delete()?)
+            };
+            actions.extend([change, row.put(&self.table)?]);
+            Ok(Some(row))
         };
+        let Some(time) = due.time(now).map_err(invalid)? else { return fire(self.add_event(event)?.0) };
         if time <= now {
             let event = event.extension(TIMER_SET_AT, now.to_string());
             // The row is left to the relay. Lambda would stop a timer that catches up through SNS and SQS alone, as a loop.
             let row = self.checked_row(event, self.database.new_id().to_string(), time)?;
-            let row = Row { created_at: now.as_millisecond(), ..row };
-            actions.extend([delete()?, row.put(&self.table)?]);
-            return Ok(Some(row));
+            return fire(Row { created_at: now.as_millisecond(), ..row });
         }
         let event_id = event.id.get_or_insert_with(|| self.database.new_id().to_string()).clone();
         let row = Row { created_at: now.as_millisecond(), ..self.checked_row(event, event_id.clone(), time)? };
         // With a long key, the outbox row is the larger of the two.
         check_size(&[row.put(&self.table)?])?;
+        if self.format >= Format::V10 {
+            // The event needs room for the extension that it gets when it fires.
+            FiredTimer::announce(&row, &key.item(), Place::longest(table), &self.routes, time)?;
+        }
         let due_at = time.as_millisecond() + i64::from(time.subsec_nanosecond() % 1_000_000 > 0);
         let put = Put::builder().table_name(table).set_item(Some(key.row(&row, &event_id, due_at))).build();
         let put = put.map_err(|error| error.to_string())?;

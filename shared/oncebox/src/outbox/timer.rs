@@ -18,6 +18,10 @@ pub(crate) mod names {
 
     /// The id of the event, which is new for each scheduling.
     pub(crate) const EVENT_ID: &str = "event_id";
+    /// Replaces it when the timer has fired.
+    pub(crate) const FIRED_ID: &str = "fired_id";
+    /// Epoch milliseconds.
+    pub(crate) const FIRED_AT: &str = "fired_at";
     /// Why the timer cannot be fired. Only rows in the shard of damaged timers have it.
     pub(crate) const PROBLEM: &str = "problem";
 }
@@ -29,14 +33,14 @@ pub(crate) const DAMAGED_SHARD: u8 = SHARDS;
 
 const MAX_NAME_BYTES: usize = 256;
 /// Bytes in a partition key and in a sort key (DynamoDB constraints, "Partition keys and sort keys").
-const MAX_KEY_BYTES: (usize, usize) = (2048, 1024);
+pub(super) const MAX_KEY_BYTES: (usize, usize) = (2048, 1024);
 
 impl TimerKey {
     fn sort_key(&self) -> String {
         format!("{}#{}", escape_hash_sign(&self.event_type), self.name)
     }
 
-    pub(super) fn item(&self) -> Item {
+    pub(crate) fn item(&self) -> Item {
         strings([(super::names::PK, &self.aggregate), (super::names::SK, &self.sort_key())])
     }
 
@@ -79,11 +83,11 @@ pub(crate) fn due_at(row: &Item) -> Option<i64> {
     Some(row.get(names::DUE_AT)?.as_n().ok()?.parse::<f64>().ok()?.ceil() as i64)
 }
 
-/// What shows that a timer has not fired, and was neither cancelled nor rescheduled, since its row was read.
+/// What shows that a timer has not fired, been cancelled or been rescheduled since its row was read.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Scheduling {
     pub(crate) key: Item,
-    /// The row's values of [`Self::NAMES`], by their placeholders. A damaged row can lack them.
+    /// The row's values of [`Self::NAMES`] and its `fired_id`, by their placeholders. A damaged row can lack them.
     values: Item,
 }
 
@@ -93,7 +97,7 @@ impl Scheduling {
 
     pub(crate) fn of(row: &Item) -> Self {
         let value = |name| Some((format!(":{name}"), row.get(name)?.clone()));
-        Self { key: key_of(row), values: Self::NAMES.into_iter().filter_map(value).collect() }
+        Self { key: key_of(row), values: Self::NAMES.into_iter().chain([names::FIRED_ID]).filter_map(value).collect() }
     }
 
     fn condition(&self) -> String {
@@ -101,7 +105,9 @@ impl Scheduling {
             value if self.values.contains_key(&value) => format!("{name} = {value}"),
             _ => format!("attribute_exists(pk) AND attribute_not_exists({name})"),
         };
-        Self::NAMES.map(is_unchanged).join(" AND ")
+        // Only `fired_id` tells a fired row from another one, and from a damaged row.
+        let fired_id = (!self.values.contains_key(":event_id")).then_some(names::FIRED_ID);
+        Vec::from_iter(Self::NAMES.into_iter().chain(fired_id).map(is_unchanged)).join(" AND ")
     }
 
     /// Returns an update that applies only to this scheduling.

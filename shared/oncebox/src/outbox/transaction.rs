@@ -85,8 +85,8 @@ impl Transaction {
     /// [timers table](super::Outbox::timers).
     ///
     /// The event's aggregate, its type and `name` identify the timer. Scheduling the same timer again replaces its time and
-    /// its event. A transaction that gives one timer two times or two events is stopped. Of a schedule and a cancel, the last
-    /// one counts.
+    /// its event, like a [cancel](Self::cancel) even after it has fired. A transaction that gives one timer two times or two
+    /// events is stopped. Of a schedule and a cancel, the last one counts.
     ///
     /// The event's `time` is the due time. It has no `sequence`, which would be outdated by then.
     pub fn schedule(mut self, name: impl Into<String>, due: impl Into<Due>, event: impl Into<Emit>) -> Self {
@@ -96,7 +96,7 @@ impl Transaction {
 
     /// Cancels the timer `name` for the event `E` of an aggregate, if there is one.
     ///
-    /// A timer that has just fired cannot be cancelled, so the handler of `E` must check the entity's state too.
+    /// That also drops an event which the timer has already fired, unless a consumer has committed effects or stored a call for it.
     pub fn cancel<E: Event>(mut self, aggregate_id: impl Display, name: impl Into<String>) -> Self {
         self.outgoing.cancel::<E>(aggregate_id, name.into());
         self

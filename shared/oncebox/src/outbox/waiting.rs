@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
+use super::fired::{FiredTimer, mark_key};
 use super::names::{BODY, CREATED_AT, EVENT_TYPE, PK, ROUTE, SK};
 use super::timer::{DAMAGED_SHARD, Scheduling, due_at, key_of, names, not_built};
 use crate::dynamodb::{Database, Item, Page, Query, StoreError, WriteError};
@@ -25,9 +26,10 @@ type Cursor = BTreeMap<u8, (String, String, String)>;
 pub struct Timers {
     database: Database,
     table: Arc<str>,
+    includes_fired: bool,
 }
 
-/// A timer that has not fired yet. What a damaged row lacks is empty or 0.
+/// A timer that waits, or [has fired](Timers::including_fired). What a damaged or a fired row lacks is empty or 0.
 #[derive(Clone, PartialEq, derive_more::Debug)]
 #[non_exhaustive]
 pub struct Timer {
@@ -50,6 +52,8 @@ pub struct Timer {
     pub created_at: i64,
     /// Why the last attempt could not fire the timer, if its row is damaged.
     pub problem: Option<String>,
+    /// When the timer has fired, in epoch milliseconds, or `None` if it waits.
+    pub fired_at: Option<i64>,
     #[debug(skip)]
     scheduling: Scheduling,
 }
@@ -73,12 +77,13 @@ impl Timer {
             aggregate: text(PK),
             event_type: row.string(EVENT_TYPE).as_deref().unwrap_or(type_in_key).to_owned(),
             name: name.to_owned(),
-            event_id: text(names::EVENT_ID),
+            event_id: row.string(names::FIRED_ID).map_or_else(|| text(names::EVENT_ID), Into::into),
             route: text(ROUTE),
             body: text(BODY),
             due_at: due_at(row).unwrap_or_default(),
             created_at: row.number(CREATED_AT).unwrap_or_default(),
             problem: row.string(names::PROBLEM).map(Into::into),
+            fired_at: row.string(names::FIRED_ID).map(|_| row.number(names::FIRED_AT).unwrap_or_default()),
             scheduling: Scheduling::of(row),
         }
     }
@@ -88,7 +93,36 @@ impl Timers {
     /// Uses the timers table `table`.
     #[must_use]
     pub fn new(database: Database, table: impl Into<Arc<str>>) -> Self {
-        Self { database, table: table.into() }
+        Self { database, table: table.into(), includes_fired: false }
+    }
+
+    /// Lets [`of`](Self::of) and [`get`](Self::get) also return the timers that have fired in the last 90 days, and were not set
+    /// again. A [`cancel`](Self::cancel) drops the event of such a timer, unless a consumer [has claimed it](Self::is_claimed).
+    #[must_use]
+    pub fn including_fired(self) -> Self {
+        Self { includes_fired: true, ..self }
+    }
+
+    fn includes(&self, timer: &Timer) -> bool {
+        self.includes_fired || timer.fired_at.is_none()
+    }
+
+    /// Returns whether a consumer has committed effects or stored a call for the event of a timer. Every consumer then applies it.
+    ///
+    /// # Errors
+    /// Returns [`StoreError`] if the read failed.
+    pub async fn is_claimed(&self, event_id: &str) -> Result<bool, StoreError> {
+        Ok(self.database.get(&self.table, mark_key(event_id)).await?.is_some())
+    }
+
+    /// Returns whether a timer of this table has fired the event, and was cancelled or set again before any consumer claimed it.
+    ///
+    /// # Errors
+    /// Returns [`StoreError`] if a read failed.
+    pub async fn is_cancelled(&self, event: &Envelope) -> Result<bool, StoreError> {
+        let Some(timer) = FiredTimer::of(event, &self.table, self.database.now()) else { return Ok(false) };
+        let row = self.database.get(&self.table, timer.row_key()).await?;
+        Ok(!row.is_some_and(|row| timer.is_in(&row)) && !self.is_claimed(&event.id).await?)
     }
 
     /// Returns at most `limit` timers, and at most 200, the soonest first. The list comes from an index, so a timer of the
@@ -150,6 +184,7 @@ impl Timers {
         let query = Query { table: &self.table, index: None, key: PK, value: aggregate };
         let read = |start: Option<Item>| self.database.read(move || self.database.store().query(query, start.clone()));
         let mut timers: Vec<_> = Page::all(read).await?.iter().map(Timer::read).collect();
+        timers.retain(|timer| self.includes(timer));
         timers.sort_by_key(|timer| timer.due_at);
         Ok(timers)
     }
@@ -161,7 +196,13 @@ impl Timers {
     pub async fn get(&self, aggregate: &str, event_type: &str, name: &str) -> Result<Option<Timer>, StoreError> {
         let key =
             TimerKey { aggregate: aggregate.to_owned(), event_type: event_type.to_owned(), name: name.to_owned() };
-        Ok(self.database.get(&self.table, key.item()).await?.as_ref().map(Timer::read))
+        Ok(self
+            .database
+            .get(&self.table, key.item())
+            .await?
+            .as_ref()
+            .map(Timer::read)
+            .filter(|timer| self.includes(timer)))
     }
 
     /// Makes the timer due now, which becomes the time of its event. The next run of the firing function fires it.
@@ -171,6 +212,9 @@ impl Timers {
     /// # Errors
     /// Returns [`WriteError`] if the write was not confirmed. It is safe to repeat.
     pub async fn fire_now(&self, timer: &Timer, deadline: Deadline) -> Result<bool, WriteError> {
+        if timer.fired_at.is_some() {
+            return Ok(false);
+        }
         let now = self.database.now();
         let mut update = UpdateExpression::default().set(names::DUE_AT, number(timer.due_at.min(now.as_millisecond())));
         if timer.due_at > now.as_millisecond()

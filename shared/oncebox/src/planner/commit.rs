@@ -46,6 +46,13 @@ pub(crate) struct PendingCommit {
     pub(crate) restart_timers: Option<RestartTimers>,
 }
 
+pub(super) fn has_condition(action: &TransactWriteItem) -> bool {
+    action.condition_check.is_some()
+        || action.put.as_ref().is_some_and(|put| put.condition_expression.is_some())
+        || action.update.as_ref().is_some_and(|update| update.condition_expression.is_some())
+        || action.delete.as_ref().is_some_and(|delete| delete.condition_expression.is_some())
+}
+
 impl PendingCommit {
     /// Creates a commit that has a transaction of its own.
     pub(crate) fn new(actions: Vec<TransactWriteItem>) -> Box<Self> {
@@ -63,7 +70,10 @@ impl PendingCommit {
         event_key: &str,
     ) -> Box<Self> {
         let writes = intents.len();
-        let other = |action| Address::of(action).and_then(&timer).map_or_else(|| Intent::of(action), Intent::timer);
+        let other = |action| match Address::of(action).and_then(&timer) {
+            Some(row) => Intent::timer(row, has_condition(action)),
+            None => Intent::of(action),
+        };
         intents.insert(INBOX_ROW, Intent::default());
         intents.extend(actions.iter().skip(intents.len()).map(other));
         Box::new(Self {

@@ -5,9 +5,7 @@
 
 use std::cmp::Reverse;
 
-use aws_sdk_dynamodb::types::TransactWriteItem;
-
-use super::commit::{FIRST_WRITE, PendingCommit};
+use super::commit::{FIRST_WRITE, PendingCommit, has_condition};
 use super::group::{Admission, Group, NetWrite};
 use crate::guard::{Copies, Guard, Seen};
 use crate::store::item_id::ItemId;
@@ -137,13 +135,6 @@ impl Group {
             is_copy_certain || commit.is_validated && !needs_copy && !can_outrank
         })
     }
-}
-
-fn has_condition(action: &TransactWriteItem) -> bool {
-    action.condition_check.is_some()
-        || action.put.as_ref().is_some_and(|put| put.condition_expression.is_some())
-        || action.update.as_ref().is_some_and(|update| update.condition_expression.is_some())
-        || action.delete.as_ref().is_some_and(|delete| delete.condition_expression.is_some())
 }
 
 /// Makes the net write depend on what a handler has seen of its item, if that is what the copy has.

@@ -4,8 +4,9 @@
 //! finds a timer however late that was committed or indexed. It sleeps until an entry is due, and then reads the row, because
 //! the index can be outdated.
 //!
-//! One transaction deletes the row, if it still has the same scheduling, and adds the event to the outbox. Of overlapping runs,
-//! repeated requests and a cancel, only the first therefore has an effect. A timer that fails stays for the next run.
+//! One transaction turns the row into a [fired row](crate::outbox::fired), if it still has the same scheduling, and adds the event to
+//! the outbox. Of overlapping runs and repeated requests, only the first therefore has an effect. A timer that fails stays for the
+//! next run. In format 9, the transaction deletes the row instead.
 //!
 //! A row that can never be fired moves to a shard of its own, which every run reads beside the others.
 
@@ -13,6 +14,7 @@ use std::collections::HashSet;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use aws_sdk_dynamodb::types::TransactWriteItem;
 use futures::future::join_all;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use jiff::Timestamp;
@@ -20,9 +22,11 @@ use tokio::sync::Semaphore;
 
 use super::sweep::{Settings, Swept};
 use crate::dynamodb::{Database, Item, StoreError, WriteError};
+use crate::outbox::fired::FiredTimer;
 use crate::outbox::timer::{DAMAGED_SHARD, Scheduling, due_at, key_of, names, not_built};
-use crate::outbox::{Row, names::PK};
+use crate::outbox::{Format, Row, names::PK};
 use crate::store::attributes::{Attributes, UpdateExpression, number, string};
+use crate::store::place::Place;
 use crate::store::{check_size, item_bytes};
 use crate::sync::lock;
 use crate::telemetry::{Metrics, redacted_message};
@@ -168,8 +172,8 @@ impl Firing<'_> {
             return Fate::OtherRegion;
         }
         let sent = async {
-            let put = event.put(&self.settings.table.name).map_err(not_built)?;
-            let actions = [Scheduling::of(row).delete(self.table)?, put];
+            let (event, end) = self.end_waiting(event, row)?;
+            let actions = [end, event.put(&self.settings.table.name).map_err(not_built)?];
             check_size(&actions)
                 .map_err(|problem| WriteError::Rejected { code: "size".into(), source: problem.into() })?;
             crate::fault::point("timer-before-fire");
@@ -187,6 +191,19 @@ impl Firing<'_> {
             }
             Err(error) => Fate::Failed(redacted_message(&error)),
         }
+    }
+
+    /// Returns the event as it is published, and the action that takes its timer out of the index.
+    fn end_waiting(&self, event: Row, row: &Item) -> Result<(Row, TransactWriteItem), WriteError> {
+        let now = self.database.now();
+        // A timer that was set in format 9 can lack the room for the extension. It then fires as in that format.
+        if self.settings.format >= Format::V10
+            && let Ok((event, fired)) =
+                FiredTimer::announce(&event, row, Place::of(self.table), &self.settings.routes, now)
+        {
+            return Ok((event, fired.update(row, self.table, now)?));
+        }
+        Ok((event, Scheduling::of(row).delete(self.table)?))
     }
 
     /// Returns the outbox row of a timer, which is new now, or what the timer's row lacks.

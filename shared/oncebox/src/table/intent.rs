@@ -109,8 +109,9 @@ impl Intent {
         Self { item: Address::of(action).and_then(Address::id), ..Self::default() }
     }
 
-    pub(crate) fn timer(item: ItemId) -> Self {
-        Self { item: Some(item), is_timer: true, ..Self::default() }
+    /// Returns the intent of an action on the row of a timer. One with a condition does not fold, because a later change would replace it.
+    pub(crate) fn timer(item: ItemId, has_condition: bool) -> Self {
+        Self { item: Some(item), is_timer: !has_condition, ..Self::default() }
     }
 
     pub(super) fn with_orderings(orderings: Orderings) -> Self {
