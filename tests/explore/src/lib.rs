@@ -16,6 +16,7 @@
 //! | `process`, `network` | one run of the library, and the faults of its requests |
 //! | `code`, `operator` | the user's consumer, and what the command-line tool does |
 //! | `timers` | the histories of a timer, with their own state, steps and rule |
+//! | `claims` | two consumers of a timer's event beside a cancel or a move, whose requests take turns in every order |
 //! | `overlap` | two deliveries, or two calls of an API, whose requests take turns in every order |
 //! | `mutants` | mistakes that the exploration must find |
 //! | `words` | histories as text |
@@ -32,7 +33,8 @@
 //! * States count as equal if they differ only in generated ids, error texts, or times that no wait separates. They are
 //!   compared by a hash of 64 bits.
 //! * With timers, one process can be paused besides the late request. The event of a timer is delivered at once, twice,
-//!   and without faults.
+//!   and without faults, except in `claims`. There, processes are interrupted up to twice, and one transaction can be stopped by
+//!   a crash, lose its response, or have an item that is applied late.
 //! * The relay and the tool's own code do not run, and a producer runs only with timers or as a router. The operator's
 //!   steps call the library as the tool does.
 //! * A final discard meets one fault, or one copy between its requests. Its reads meet them only in the scenarios that
@@ -41,6 +43,7 @@
 //! * Of two deliveries that overlap, a process is interrupted up to three times. One transaction can be late, meet a
 //!   conflict, lose its response, or be stopped by a crash.
 
+mod claims;
 mod code;
 mod discard;
 mod message;

@@ -22,8 +22,16 @@ pub enum Mutant {
     TrustsRaisedWindow,
     /// A restore takes the inbox back too, with its receipts.
     RestoresInbox,
-    /// A run deletes and fires a timer without the condition on its event id.
+    /// A run fires a timer without the condition on its event id.
     FiresWithoutCondition,
+    /// A consumer drops the event of a timer by its reads alone.
+    UncheckedDrop,
+    /// No other consumer finds the mark of a claim.
+    NoMark,
+    /// A handler sets its timer again even if that was cancelled.
+    BlindRepeat,
+    /// A fired row keeps the attributes by which a run recognises a waiting one.
+    FiredRowWaits,
     /// A commit has neither guards nor checks for what its handler has read.
     NoGuards,
     /// A read that no commit can check stops nothing.
@@ -69,6 +77,10 @@ impl Mutant {
             Self::SortsUnrelatedCounters
             | Self::TrustsRaisedWindow
             | Self::FiresWithoutCondition
+            | Self::UncheckedDrop
+            | Self::NoMark
+            | Self::BlindRepeat
+            | Self::FiredRowWaits
             | Self::NoGuards
             | Self::NoStops
             | Self::FinalDiscardWithoutCondition

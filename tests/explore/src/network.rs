@@ -138,7 +138,7 @@ pub(crate) struct TimerFaults {
     /// The tables as an outdated index shows them.
     pub(crate) index: Option<MemoryStore>,
     pub(crate) pause: Option<Pause>,
-    /// Whether deletes lose their condition.
+    /// Whether the action that fires a timer loses its condition.
     pub(crate) ignores_event_id: bool,
 }
 
@@ -408,8 +408,12 @@ impl Store for Network {
             mutant.weaken(&mut actions);
         }
         if self.0.timer_faults.ignores_event_id {
-            for delete in actions.iter_mut().filter_map(|action| action.delete.as_mut()) {
-                (delete.condition_expression, delete.expression_attribute_values) = (None, None);
+            for action in &mut actions {
+                let of_delete = action.delete.iter_mut().flat_map(|delete| &mut delete.condition_expression);
+                let of_update = action.update.iter_mut().flat_map(|update| &mut update.condition_expression);
+                for condition in of_delete.chain(of_update) {
+                    condition.push_str(" OR attribute_exists(pk) OR attribute_not_exists(pk)");
+                }
             }
         }
         Box::pin(self.write(actions.clone(), self.0.store.transact(actions, token)))

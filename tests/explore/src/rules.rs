@@ -4,7 +4,8 @@
 //! 2. Committed effects belong to the operation that was carried out.
 //! 3. Every verdict, error, dry run and count is true, and what an operator has removed stays removed.
 //! 4. If the faults end, the documented steps finish the event. `recovery` takes these steps.
-//! 5. A timer fires once, never early, and never after its cancel was committed. `timers` checks this.
+//! 5. A timer fires once, never early, and never after its cancel was committed. `timers` checks this. Its consumers all apply its
+//!    event, unless a cancel or a move was committed before the first claim, and then none does. `claims` checks this.
 //! 6. If a final discard succeeds, it has reported every earlier effect and call, and none follows. If it fails, its message
 //!    is still in quarantine. `discard` checks this.
 
@@ -63,6 +64,8 @@ pub enum Breach {
     TimerDrifted,
     /// A timer fires after it was cancelled or rescheduled.
     FiredAfterCancel,
+    /// The event of a timer takes effect although a cancel or a move was committed before its first claim.
+    AppliedAfterCancel,
     /// One scheduling fires twice.
     FiredTwice,
     /// A timer does not fire, or its event has no effect.

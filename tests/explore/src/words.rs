@@ -37,6 +37,7 @@ impl Display for Violation {
             Breach::FiredEarly => (5, "a timer fires early"),
             Breach::TimerDrifted => (5, "the event of a timer does not have its due time"),
             Breach::FiredAfterCancel => (5, "a timer fires after it was cancelled or rescheduled"),
+            Breach::AppliedAfterCancel => (5, "the event of a timer takes effect although it was cancelled in time"),
             Breach::FiredTwice => (5, "a timer fires twice"),
             Breach::TimerLost => (5, "a timer is lost"),
             Breach::ActedAfterFinalDiscard => (6, "an effect or a call follows a final discard"),

@@ -65,6 +65,21 @@ fn firing_without_the_condition_on_the_event_id_is_found() {
 }
 
 #[test]
+fn each_mistake_of_a_claim_is_found() {
+    let [cancel, run_too] = ["Effects that sets it again, beside a cancel", "beside a second run"];
+    [cancel, run_too].into_iter().for_each(|only| assert_clean(&run(2, only, None)));
+    for (mutant, depth, only, breach) in [
+        (Mutant::UncheckedDrop, 2, cancel, Breach::TimerLost),
+        (Mutant::NoMark, 1, cancel, Breach::TimerLost),
+        (Mutant::BlindRepeat, 1, cancel, Breach::AppliedAfterCancel),
+        (Mutant::FiredRowWaits, 2, run_too, Breach::FiredTwice),
+    ] {
+        let found = run(depth, only, Some(mutant)).violations;
+        assert!(found.iter().any(|one| one.breach == breach), "{mutant:?}: {found:#?}");
+    }
+}
+
+#[test]
 fn a_restore_that_forgets_the_receipts_is_found() {
     let only = "SDK call with a key, with restores";
     assert_found(Mutant::RestoresInbox, 4, only, Breach::CalledTwice, &[Cause::Restore]);

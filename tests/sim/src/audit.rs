@@ -50,7 +50,9 @@ pub enum Problem {
     FiredEarly,
     /// A timer fired after a commit had cancelled or rescheduled it.
     FiredAfterCancel,
-    /// A timer has not fired, although it is due and nothing has cancelled it, or its row is gone.
+    /// The event of a timer took effect although a cancel or a move was committed before its first claim.
+    AppliedAfterCancel,
+    /// A timer has not fired, although it is due and nothing has cancelled it, or its row is gone. Or a consumer has dropped its event.
     TimerLost,
     /// The service that was restored has emitted an event, set a timer or made a call for a second time.
     RepeatedAfterRestore,
@@ -99,7 +101,7 @@ pub(crate) struct Effect {
 
 impl Problem {
     /// All problems.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Lost,
         Self::AppliedTwice,
         Self::OutOfOrder,
@@ -109,6 +111,7 @@ impl Problem {
         Self::WrongDryRun,
         Self::FiredEarly,
         Self::FiredAfterCancel,
+        Self::AppliedAfterCancel,
         Self::TimerLost,
         Self::RepeatedAfterRestore,
         Self::WrongAfterRestore,
@@ -131,6 +134,7 @@ impl Problem {
             Self::WrongDryRun => "wrong_dry_run",
             Self::FiredEarly => "fired_early",
             Self::FiredAfterCancel => "fired_after_cancel",
+            Self::AppliedAfterCancel => "applied_after_cancel",
             Self::TimerLost => "timers_lost",
             Self::RepeatedAfterRestore => "repeated_after_restore",
             Self::WrongAfterRestore => "wrong_after_restore",

@@ -25,6 +25,8 @@ pub(crate) struct DueIndex {
     seen: usize,
     /// When each of the latest writes becomes visible, and its entries before and after.
     delayed: VecDeque<(u64, Option<Entry>, Option<Entry>)>,
+    /// Whether no write takes longer than [`MAX_DELAY`] to appear.
+    pub(crate) is_prompt: bool,
     /// The entries that queries have returned.
     pub(crate) returned: u64,
 }
@@ -46,9 +48,10 @@ impl DueIndex {
 
     fn follow(&mut self, world: &World) {
         for record in world.tables.stream_after(TIMERS, self.seen) {
-            let is_rare = !world.plan.is_measured() && fastrand::u8(..100) == 0;
+            let is_rare = !self.is_prompt && !world.plan.is_measured() && fastrand::u8(..100) == 0;
             let delay = fastrand::u64(..if is_rare { MAX_RARE_DELAY } else { MAX_DELAY });
-            let (old, new) = (record.old_image.as_ref().map(entry), record.new_image.as_ref().map(entry));
+            let indexed = |row: Option<Item>| row.filter(|row| row.contains_key("due_at")).as_ref().map(entry);
+            let (old, new) = (indexed(record.old_image), indexed(record.new_image));
             self.delayed.push_back((since_start(world, record.written_at) + delay, old, new));
             self.seen += 1;
         }

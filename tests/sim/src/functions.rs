@@ -135,6 +135,10 @@ pub(crate) fn database(world: &Arc<World>) -> Database {
     database_with_clock(world, SignedDuration::from_millis(fastrand::i64(-error..=error)))
 }
 
+pub(crate) fn with_true_clock(world: &Arc<World>) -> Database {
+    database_with_clock(world, SignedDuration::ZERO)
+}
+
 fn database_with_clock(world: &Arc<World>, offset: SignedDuration) -> Database {
     let clock = ProcessClock { world: Arc::clone(world), offset };
     Database::new(Network(Arc::clone(world))).with_time(clock, world.ids.clone())
@@ -368,7 +372,7 @@ pub(crate) async fn fire_timers(world: &Arc<World>) {
     let deadline = Deadline::after(database.now(), FIRING_TIMEOUT);
     let sweeper = Sweeper::new(database, Arc::new(Topics(Arc::clone(world))), "outbox", Routes::default());
     // An error is logged, and the next run tries again.
-    let _ = sweeper.fire_timers(TIMERS).sweep(deadline).await;
+    let _ = sweeper.fire_timers(TIMERS).format(oncebox::outbox::Format::V10).sweep(deadline).await;
 }
 
 /// A process of the sweeper.

@@ -71,12 +71,12 @@ pub(crate) fn units(item: &Item) -> u64 {
 
 /// Returns the partition of the index `due` that an action writes, if it deletes or puts a timer.
 pub(crate) fn index_partition(tables: &MemoryStore, action: &TransactWriteItem) -> Option<String> {
-    let shard = match (action.put(), action.delete()) {
-        (Some(put), _) if put.table_name == TIMERS => integer(put.item(), "due_shard"),
-        (_, Some(delete)) if delete.table_name == TIMERS => {
-            integer(&tables.item(TIMERS, ["pk", "sk"].map(|name| string(delete.key(), name)))?, "due_shard")
-        }
-        _ => return None,
-    };
-    Some(format!("due/{shard}"))
+    let (table, attributes) = crate::conflicts::address_of(action);
+    if table != TIMERS || action.condition_check.is_some() {
+        return None;
+    }
+    // Fired rows and marks are outside the index.
+    let shard = |row: &Item| row.contains_key("due_shard").then(|| integer(row, "due_shard"));
+    let stored = || shard(&tables.item(TIMERS, ["pk", "sk"].map(|name| string(attributes, name)))?);
+    Some(format!("due/{}", shard(attributes).or_else(stored)?))
 }

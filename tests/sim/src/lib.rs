@@ -13,6 +13,7 @@
 //! * `discards` discards events finally while their copies arrive.
 //! * `stalls` stops producers for minutes in the middle of a commit.
 //! * `timers` schedules, cancels and fires timers, whose index is `due_index`.
+//! * `claims` moves and cancels timers while their events are on the way to two consumers.
 //! * `audit` compares the committed orders with the effects, and `timer_audit` checks the timers. Neither uses the library.
 //! * `oracle` compares generated handlers with a plain loop.
 //! * `load`, `outages` and `provider_outages` measure what a failure costs, with the times in `latency`.
@@ -20,6 +21,7 @@
 
 mod audit;
 mod busy_handlers;
+mod claims;
 mod clients;
 mod conflicts;
 mod deployments;
@@ -65,6 +67,7 @@ mod world;
 
 pub use audit::{Finding, Problem};
 pub use busy_handlers::{Bank, Writes};
+pub use claims::Claims;
 pub use discards::{Discards, Meeting};
 pub use dynamodb::DynamoDb;
 pub use load::{short_load_figure, write_load_table};
@@ -73,6 +76,7 @@ pub use oracle::{Case, Comparison, Outcome};
 pub use outages::write_outage_table;
 pub use plan::{Capacity, Failure, Fault, Plan, Target};
 pub use provider_outages::{OutageCost, provider_outage, write_provider_table};
+pub use run::race_cancels;
 pub use run::{Report, discard_finally, explain, restore_desk, run};
 pub use shrink::shrink;
 pub use topology::{Subscriber, Topic};

@@ -1,5 +1,6 @@
 //! Naive designs, each with one well-known mistake. The audit must catch every one.
 
+use crate::claims::Flaw;
 use crate::topology::Subscriber;
 
 /// A part of the system with a mistake.
@@ -53,6 +54,14 @@ pub enum Mutant {
     NewTimerEachTime,
     /// A run deletes the timer, then writes its event. It stops in between for one of ten.
     DeleteTimerFirst,
+    /// A consumer drops the event of a timer by its reads alone.
+    UncheckedDrop,
+    /// No other consumer finds the mark of a claim.
+    NoMark,
+    /// A handler sets its timer again even if that was cancelled.
+    BlindRepeat,
+    /// A fired row keeps the attributes by which a run recognises a waiting one.
+    FiredRowWaits,
     /// A restore takes the inbox back too, so that nothing remembers what has left the service.
     NoReceipts,
     /// A final discard checks the inbox and removes the message, but writes no row.
@@ -65,7 +74,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All mutants with a mistake.
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 31] = [
         Self::DualWrite,
         Self::CheckThenInsert,
         Self::AcknowledgeFirst,
@@ -89,6 +98,10 @@ impl Mutant {
         Self::FireAhead,
         Self::NewTimerEachTime,
         Self::DeleteTimerFirst,
+        Self::UncheckedDrop,
+        Self::NoMark,
+        Self::BlindRepeat,
+        Self::FiredRowWaits,
         Self::NoReceipts,
         Self::DiscardWithoutRow,
         Self::DiscardTrustsPreview,
@@ -123,6 +136,10 @@ impl Mutant {
             Self::FireAhead => ("fire-ahead", false, &[]),
             Self::NewTimerEachTime => ("new-timer-each-time", false, &[]),
             Self::DeleteTimerFirst => ("delete-timer-first", false, &[]),
+            Self::UncheckedDrop => ("unchecked-drop", false, &[]),
+            Self::NoMark => ("no-mark", false, &[]),
+            Self::BlindRepeat => ("blind-repeat", false, &[]),
+            Self::FiredRowWaits => ("fired-row-waits", false, &[]),
             Self::NoReceipts => ("no-receipts", false, &[]),
             Self::DiscardWithoutRow => ("discard-without-row", false, &[]),
             Self::DiscardTrustsPreview => ("discard-trusts-preview", false, &[]),
@@ -140,6 +157,17 @@ impl Mutant {
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|mutant| mutant.name() == name)
+    }
+
+    /// Returns its mistake in the claim of a timer's event.
+    pub(crate) fn flaw(self) -> Option<Flaw> {
+        match self {
+            Self::UncheckedDrop => Some(Flaw::UncheckedDrop),
+            Self::NoMark => Some(Flaw::NoMark),
+            Self::BlindRepeat => Some(Flaw::BlindRepeat),
+            Self::FiredRowWaits => Some(Flaw::FiredRowWaits),
+            _ => None,
+        }
     }
 
     pub(crate) fn concerns_timers(self) -> bool {

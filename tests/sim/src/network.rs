@@ -163,7 +163,8 @@ impl Store for Network {
         token: &'a str,
     ) -> BoxFuture<'a, Result<(), WriteError>> {
         self.trace(|| ("transact", actions.trace(), token));
-        let fires = actions[0].delete().is_some_and(|delete| delete.table_name == TIMERS);
+        self.0.mutant.and_then(Mutant::flaw).into_iter().for_each(|flaw| flaw.weaken(&mut actions));
+        let fires = actions[0].update().is_some_and(|update| update.table_name == TIMERS);
         if self.0.mutant == Some(Mutant::DeleteTimerFirst) && fires && fastrand::u8(..10) == 0 {
             actions.truncate(1);
         }
@@ -222,10 +223,12 @@ impl Store for Network {
         self.trace(|| ("get", table, key.trace()));
         let (world, table) = (Arc::clone(&self.0), table.to_owned());
         self.send(latency::READ, self.failure(), async move {
-            match world.unapplied_item(&table, &key) {
-                Some(old) => Ok(old),
-                None => world.tables.get(&table, key).await,
-            }
+            let found = match world.unapplied_item(&table, &key) {
+                Some(old) => old,
+                None => world.tables.get(&table, key.clone()).await?,
+            };
+            let flaws = world.mutant.and_then(Mutant::flaw).into_iter();
+            Ok(flaws.fold(found, |found, flaw| flaw.misread(&table, &key, found)))
         })
     }
 

@@ -8,6 +8,7 @@ use tokio::runtime::Builder;
 use tokio::task::{JoinSet, LocalSet, spawn_local};
 
 use crate::audit::{self, Audit, Delay, Finding, Problem};
+use crate::claims::{self, Claims};
 use crate::discards::{self, Discards};
 use crate::journal::{Entry, story};
 use crate::mutants::Mutant;
@@ -85,6 +86,9 @@ pub(crate) fn in_virtual_time<T>(seed: u64, work: impl Future<Output = T>) -> T 
 }
 
 fn simulate(plan: &Plan, mutant: Option<Mutant>, keeps_journal: bool) -> Report {
+    if mutant.and_then(Mutant::flaw).is_some() {
+        return Report { findings: race_cancels(plan, mutant).findings, ..Report::default() };
+    }
     let only_discards = mutant.is_some_and(Mutant::concerns_discards);
     let mut report = if only_discards { Report::default() } else { simulate_system(plan, mutant, keeps_journal) };
     if report.restores > 0 && mutant.is_none() {
@@ -98,6 +102,7 @@ fn simulate(plan: &Plan, mutant: Option<Mutant>, keeps_journal: bool) -> Report 
         report.journal.extend(discards.journal);
     }
     if mutant.is_none() && !plan.is_measured() {
+        report.findings.extend(race_cancels(plan, None).findings);
         report.findings.extend(in_virtual_time(plan.seed, stalls::simulate(plan)));
     }
     report
@@ -107,6 +112,12 @@ fn simulate(plan: &Plan, mutant: Option<Mutant>, keeps_journal: bool) -> Report 
 #[must_use]
 pub fn discard_finally(plan: &Plan) -> Discards {
     in_virtual_time(plan.seed, discards::simulate(plan, None, false))
+}
+
+/// Runs only the timers that routes move and cancel while their events are on the way.
+#[must_use]
+pub fn race_cancels(plan: &Plan, mutant: Option<Mutant>) -> Claims {
+    in_virtual_time(plan.seed, claims::simulate(plan, mutant))
 }
 
 /// Restores only the service whose redo can differ from its first run, with the faults of a plan.

@@ -70,6 +70,17 @@ fn a_restore_that_ends_with_status_0_has_named_every_difference() {
 }
 
 #[test]
+fn two_consumers_both_apply_a_tick_or_a_cancel_has_come_first() {
+    let (mut fired, mut dropped) = (0, 0);
+    for plan in plans() {
+        let claims = oncebox_sim::race_cancels(&plan, None);
+        assert_eq!(claims.findings, [], "seed {}", plan.seed);
+        (fired, dropped) = (fired + claims.fired, dropped + claims.dropped);
+    }
+    assert!(fired > 100 && dropped > 10, "{fired} fired, {dropped} dropped");
+}
+
+#[test]
 fn a_final_discard_holds_beside_copies_crashes_calls_rollbacks_and_restores() {
     let mut met = BTreeSet::new();
     for plan in plans() {
@@ -117,6 +128,9 @@ fn the_mistake_of_every_mutant_is_found() {
             Mutant::FireAhead => &[Problem::FiredEarly][..],
             Mutant::NewTimerEachTime => &[Problem::FiredAfterCancel],
             Mutant::DeleteTimerFirst => &[Problem::TimerLost],
+            Mutant::UncheckedDrop | Mutant::NoMark => &[Problem::TimerLost],
+            Mutant::BlindRepeat => &[Problem::AppliedAfterCancel],
+            Mutant::FiredRowWaits => &[Problem::AppliedTwice],
             Mutant::NoReceipts => &[Problem::RepeatedAfterRestore],
             Mutant::DiscardWithoutRow => &[Problem::ActedAfterDiscard],
             Mutant::DiscardTrustsPreview => &[Problem::HiddenByDiscard],
