@@ -305,6 +305,8 @@ Resources:
         - IndexName: due
           KeySchema: [{ AttributeName: due_shard, KeyType: HASH }, { AttributeName: due_at, KeyType: RANGE }]
           Projection: { ProjectionType: KEYS_ONLY }
+      # Only fired timers and the marks of their claims have this attribute.
+      TimeToLiveSpecification: { AttributeName: expires_at, Enabled: true }
       PointInTimeRecoverySpecification: { PointInTimeRecoveryEnabled: true }
       SSESpecification: { SSEEnabled: true }
   OutboxTimersFunction:
@@ -592,6 +594,7 @@ Resources:
         Variables:
           CONSUMER_NAME: billing
           INBOX_TABLE: !Ref InboxTable
+          TIMERS_TABLE: !Ref TimersTable
           ACCOUNTS_TABLE: !Ref AccountsTable
           CHARGES_TABLE: !Ref ChargesTable
       Events:
@@ -675,6 +678,10 @@ Resources:
         { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:PutItem, dynamodb:UpdateItem],
           Resource: [!GetAtt InboxTable.Arn, !GetAtt QuarantineTable.Arn],
           Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['billing#*'] } } },
+        { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem], Resource: !GetAtt TimersTable.Arn },
+        { Effect: Allow, Action: dynamodb:PutItem, Resource: !GetAtt TimersTable.Arn,
+          Condition: { 'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': [TransactWriteItems] },
+                       'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['#claim#*'] } } },
         { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem], Resource: !GetAtt ChargesTable.Arn },
         { Effect: Allow, Action: [dynamodb:PutItem, dynamodb:UpdateItem], Resource: !GetAtt ChargesTable.Arn,
           Condition: { 'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': [TransactWriteItems] } } },
@@ -772,6 +779,10 @@ Resources:
         { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:PutItem, dynamodb:UpdateItem],
           Resource: [!GetAtt InboxTable.Arn, !GetAtt QuarantineTable.Arn],
           Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['inventory#*'] } } },
+        { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem], Resource: !GetAtt TimersTable.Arn },
+        { Effect: Allow, Action: dynamodb:PutItem, Resource: !GetAtt TimersTable.Arn,
+          Condition: { 'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': [TransactWriteItems] },
+                       'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['#claim#*', 'Order#*'] } } },
         { Effect: Allow, Action: dynamodb:PutItem, Resource: !GetAtt OutboxTable.Arn,
           Condition: { 'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': [TransactWriteItems] },
                        'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['Order#*'] } } },
@@ -880,6 +891,10 @@ Resources:
           Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:ConditionCheckItem],
           Resource: [!GetAtt InboxTable.Arn, !GetAtt QuarantineTable.Arn, !GetAtt PendingCallsTable.Arn],
           Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['payment#*'] } } },
+        { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem], Resource: !GetAtt TimersTable.Arn },
+        { Effect: Allow, Action: dynamodb:PutItem, Resource: !GetAtt TimersTable.Arn,
+          Condition: { 'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': [TransactWriteItems] },
+                       'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['#claim#*', 'Order#*'] } } },
         { Effect: Allow, Action: dynamodb:DeleteItem, Resource: !GetAtt PendingCallsTable.Arn,
           Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['payment#*'] } } },
         { Effect: Allow, Action: [dynamodb:PutItem, dynamodb:DeleteItem], Resource: !GetAtt TimersTable.Arn,
@@ -903,6 +918,7 @@ Resources:
         Variables:
           CONSUMER_NAME: notification
           INBOX_TABLE: !Ref InboxTable
+          TIMERS_TABLE: !Ref TimersTable
           PENDING_CALLS_TABLE: !Ref PendingCallsTable
           MAIL_URL: !Ref MailUrl
           MAIL_TOKEN_SECRET: !Ref MailTokenSecret
@@ -985,6 +1001,10 @@ Resources:
           Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:ConditionCheckItem],
           Resource: [!GetAtt InboxTable.Arn, !GetAtt QuarantineTable.Arn, !GetAtt PendingCallsTable.Arn],
           Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['notification#*'] } } },
+        { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem], Resource: !GetAtt TimersTable.Arn },
+        { Effect: Allow, Action: dynamodb:PutItem, Resource: !GetAtt TimersTable.Arn,
+          Condition: { 'ForAnyValue:StringEquals': { 'dynamodb:EnclosingOperation': [TransactWriteItems] },
+                       'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['#claim#*'] } } },
         { Effect: Allow, Action: dynamodb:DeleteItem, Resource: !GetAtt PendingCallsTable.Arn,
           Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['notification#*'] } } }] } }]
 

@@ -98,7 +98,7 @@ def consumers(system):
         "INBOX_TABLE": ref("inbox"),
         "PENDING_CALLS_TABLE": ref("pending_calls"),
         "QUARANTINE_TABLE": only(system["consumer.quarantine"], ref("quarantine")),
-        "TIMERS_TABLE": only(system["timers.exists"], ref("timers")),
+        "TIMERS_TABLE": only(system["timers.exists"] and system["timers.checked"], ref("timers")),
         "MAX_RECEIVE_COUNT": system["queue.max_receive_count"],
     }
     for name in ["Billing"] + ["Twin"] * system["consumer.twin"]:
@@ -146,7 +146,8 @@ def publishers(system):
         yield "Schedule", resource("Events::Rule", ScheduleExpression="rate(1 minute)", Targets=[{"Arn": arn("Sweeper")}])
     if system["timers.exists"] and system["timers.function"]:
         # A name that a sweeper could have too.
-        yield "TimerSweeper", function({"SWEEP": "timers", "OUTBOX_TABLE": ref("outbox"), "TIMERS_TABLE": ref("timers")})
+        firing = {"SWEEP": "timers", "OUTBOX_TABLE": ref("outbox"), "TIMERS_TABLE": ref("timers"), "OUTBOX_FORMAT": "10"}
+        yield "TimerSweeper", function(firing)
         if system["timers.scheduled"]:
             yield "TimersSchedule", resource("Events::Rule", ScheduleExpression="rate(1 minute)", Targets=[{"Arn": arn("TimerSweeper")}])
 

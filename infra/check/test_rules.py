@@ -508,7 +508,9 @@ class Rules(unittest.TestCase):
                 }
                 variables = resource["Properties"].get("Environment", {}).get("Variables", {})
                 events = {("Order#*",)} if "EVENT_SOURCE" in variables else set()
-                self.assertEqual(keys, {(f"{owner}#*",)} | events, name)
+                is_claiming = "CONSUMER_NAME" in variables and "TIMERS_TABLE" in variables
+                marks = {("#claim#*", *(key for (key,) in events))} if is_claiming else set()
+                self.assertEqual(keys, {(f"{owner}#*",)} | events | marks, name)
 
     def test_a_role_that_may_use_every_functions_rows(self):
         whole = self.template

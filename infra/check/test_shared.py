@@ -69,7 +69,8 @@ class Shared(unittest.TestCase):
         emitting, own = (outbox, "Outbox/TimersTable"), (inbox, quarantine)
         self.assertEqual(writes("Reserve"), dict.fromkeys(emitting, ["Reservation#*", "Refund#*"]) | {inbox: ["reserve#*"]})
         self.assertEqual(writes("Inventory"), dict.fromkeys(emitting, ["Reservation#*"]) | dict.fromkeys(own, ["inventory#*"]))
-        self.assertEqual(writes("Mail"), dict.fromkeys((*own, "Tables/PendingCallsTable"), ["mail#*"]))
+        marks = {"Outbox/TimersTable": ["#claim#*"]}
+        self.assertEqual(writes("Mail"), dict.fromkeys((*own, "Tables/PendingCallsTable"), ["mail#*"]) | marks)
 
     def test_a_parameter_replaces_its_field_of_shared(self):
         topic = "arn:aws:sns:eu-central-1:123456789012:other"

@@ -55,9 +55,11 @@ class Timers(unittest.TestCase):
     def test_a_function_can_schedule_only_the_aggregate_types_that_it_emits(self) -> None:
         system = system_of(starter(self, ON))
         self.assertEqual(allowed(system, "PlaceOrderFunction", "Outbox/TimersTable"), {"PutItem Order#*", "DeleteItem Order#*"})
-        self.assertEqual(allowed(system, "ChargeOrderFunction", "Outbox/TimersTable"), set())
+        checks = {"GetItem", "ConditionCheckItem"}
+        self.assertEqual(allowed(system, "ChargeOrderFunction", "Outbox/TimersTable"), {*checks, "PutItem #claim#*"})
         system = system_of(starter(self, ON, of_consumer("Emits: Account")))
-        self.assertEqual(allowed(system, "ChargeOrderFunction", "Outbox/TimersTable"), {"PutItem Account#*", "DeleteItem Account#*"})
+        writes = {"PutItem #claim#* Account#*", "PutItem Account#*", "DeleteItem Account#*"}
+        self.assertEqual(allowed(system, "ChargeOrderFunction", "Outbox/TimersTable"), checks | writes)
 
     def test_the_function_that_fires_timers_can_only_move_them_to_the_outbox(self) -> None:
         system, function = system_of(starter(self, ON)), "Outbox/OutboxTimersFunction"
@@ -72,7 +74,8 @@ class Timers(unittest.TestCase):
         self.assertEqual(found, [("I9134", "Outbox/OutboxSweeperFunction"), ("I9134", "Outbox/OutboxTimersFunction")])
         self.assertNotIn("I9134", [rule for rule, _, _ in check(STARTER.parents[1] / "infra" / "template.yaml")])
 
-    def test_a_producer_must_know_the_table(self) -> None:
-        [(rule, resource, message)] = check(starter(self, ON, ("        TIMERS_TABLE: !GetAtt Outbox.Outputs.TimersTable\n", "")))
-        self.assertEqual((rule, resource), ("E9125", "PlaceOrder"))
-        self.assertIn("set TIMERS_TABLE", message)
+    def test_producers_and_consumers_must_know_the_table(self) -> None:
+        found = check(starter(self, ON, ("        TIMERS_TABLE: !GetAtt Outbox.Outputs.TimersTable\n", "")))
+        expected = [("E9125", "PlaceOrder"), ("W9145", "ChargeOrderFunction")]
+        self.assertEqual(sorted((rule, resource) for rule, resource, _ in found), expected)
+        self.assertTrue(all("set TIMERS_TABLE" in message for _, _, message in found))

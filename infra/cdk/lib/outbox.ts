@@ -30,7 +30,7 @@ import {
 } from './function';
 import { watchMistakes } from './mistakes';
 import { Senders } from './senders';
-import { subscriptionsOf } from './subscriptions';
+import { consumersOf, subscriptionsOf } from './subscriptions';
 import { createOutboxTable, createQuarantineTable, createTimersTable, requireKeys } from './tables';
 
 /** A topic, queue or event bus. */
@@ -93,7 +93,8 @@ export interface OutboxProps {
 
   /**
    * Whether every function that can write events can also schedule them. This adds a table, and the function `{name}-timers`, which
-   * runs the code of `sweeper`. Once it is true, keep it, or the waiting timers never fire.
+   * runs the code of `sweeper`. Once it is true, keep it, or the waiting timers never fire. The consumers of this stack drop the
+   * events of cancelled timers. For those of another stack, call `grantCheckTimers`.
    * @default false
    */
   readonly timers?: boolean;
@@ -228,6 +229,7 @@ export class Outbox extends Construct {
     if (props.timers) {
       this.timersTable = createTimersTable(this, 'TimersTable');
       this.timers = this.fireTimers(this.timersTable, `${name}-timers`, props);
+      this.letConsumersCheckTimers();
     }
     const withPolicies = this.destinations().filter((each) => !('eventBusArn' in each)) as (sns.ITopic | sqs.IQueue)[];
     this.senders = new Senders(this, withPolicies, props.senders, () => this.publishers.flatMap(({ role }) => role ?? []));
@@ -259,6 +261,7 @@ export class Outbox extends Construct {
     if (this.timersTable) {
       to.addEnvironment('TIMERS_TABLE', this.timersTable.tableName);
       allowTable(to, ['PutItem', 'DeleteItem'], this.timersTable, { ...IN_TRANSACTION, ...own });
+      if (producer instanceof Consumer) this.allowClaims(producer, this.timersTable, keys);
     }
     if (options.idempotentApi) {
       const { name: api, inboxTable } = options.idempotentApi;
@@ -273,6 +276,16 @@ export class Outbox extends Construct {
       this.allowPublishing(to);
       allowTable(to, CHANGE_PUBLISHED, this.table, own);
     }
+  }
+
+  /**
+   * Lets a consumer drop the event of a timer that was cancelled or moved after it had fired. Only a consumer of this service in another
+   * stack needs this call, and only if it does not have this outbox.
+   */
+  grantCheckTimers(consumer: Consumer): void {
+    if (!this.timersTable) this.fail('grantCheckTimers needs timers: true');
+    consumer.function.addEnvironment('TIMERS_TABLE', this.timersTable.tableName);
+    this.allowClaims(consumer, this.timersTable);
   }
 
   /**
@@ -517,6 +530,25 @@ export class Outbox extends Construct {
     this.startEveryMinute('EveryMinute', this.sweeper);
     allowTable(this.sweeper, ['Scan'], this.table);
     if (keepsRows) allow(this.sweeper, ['dynamodb:Scan'], [`${this.table.tableArn}/index/pending`]);
+  }
+
+  /** A consumer without an inbox applies every event, and one that has a timers table keeps it. */
+  private letConsumersCheckTimers(): void {
+    const visit = (node: IConstruct) => {
+      if (node !== this) return;
+      for (const consumer of new Set(this.destinations().flatMap((to) => consumersOf(describe(to).arn, Stack.of(this))))) {
+        if (consumer.inboxTable && !settingsOf(consumer.function).TIMERS_TABLE) this.grantCheckTimers(consumer);
+      }
+    };
+    // It runs after all consumers have been added.
+    Aspects.of(this).add({ visit }, { priority: AspectPriority.MUTATING });
+  }
+
+  /** One transaction can put the mark of a claim and a timer with one of `keys`, so one statement allows both. */
+  private allowClaims(consumer: Consumer, timers: dynamodb.ITable, keys: string[] = []): void {
+    allowTable(consumer.function, ['GetItem', 'ConditionCheckItem'], timers);
+    const rows = { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': ['#claim#*', ...keys] } };
+    allowTable(consumer.function, ['PutItem'], timers, { ...IN_TRANSACTION, ...rows });
   }
 
   private fireTimers(timers: dynamodb.ITable, functionName: string, props: OutboxProps): lambda.Function {

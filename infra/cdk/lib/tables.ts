@@ -59,7 +59,8 @@ export function createOutboxTable(scope: Construct, id: string, keepsRows: boole
 
 /** Creates the table of events that wait for their time, with the index that finds those that are due. */
 export function createTimersTable(scope: Construct, id: string): dynamodb.Table {
-  const table = new dynamodb.Table(scope, id, { ...PROTECTED, partitionKey: text('pk'), sortKey: text('sk') });
+  // Only fired timers and the marks of their claims expire.
+  const table = new dynamodb.Table(scope, id, { ...PROTECTED, partitionKey: text('pk'), sortKey: text('sk'), timeToLiveAttribute: 'expires_at' });
   table.addGlobalSecondaryIndex({
     indexName: 'due',
     partitionKey: { name: 'due_shard', type: dynamodb.AttributeType.NUMBER },

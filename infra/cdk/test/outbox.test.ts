@@ -256,6 +256,29 @@ test('timers add a table and a function that fires them, and a producer can sche
   template.hasResourceProperties('AWS::IAM::Policy', { PolicyDocument: { Statement: Match.arrayWith([schedules]) } });
 });
 
+test('a consumer that emits nothing can check timers and put marks, and nothing more', () => {
+  const stack = new Stack();
+  const topic = new sns.Topic(stack, 'Events');
+  const created = outbox(stack, { timers: true, routes: { Order: [topic] } });
+  new Consumer(stack, 'Mail', { ...OPEN, name: 'mail', code: code(), topic });
+  new Consumer(stack, 'Other', { ...OPEN, name: 'other', code: code(), topic: new sns.Topic(stack, 'Foreign') });
+  const template = Template.fromStack(stack);
+  for (const [CONSUMER_NAME, TIMERS_TABLE] of [['mail', stack.resolve(created.timersTable?.tableName)], ['other', Match.absent()]]) {
+    template.hasResourceProperties('AWS::Lambda::Function', { Environment: { Variables: { CONSUMER_NAME, TIMERS_TABLE } } });
+  }
+  const [, policy] = Object.entries(template.findResources('AWS::IAM::Policy')).find(([id]) => id.startsWith('Mail')) ?? [];
+  const statements: { Action: unknown; Resource: unknown; Condition?: Record<string, unknown> }[] = policy?.Properties.PolicyDocument.Statement;
+  const onTimers = statements.filter(({ Resource }) => JSON.stringify(Resource).includes('TimersTable'));
+  deepEqual(onTimers.map(({ Action, Condition }) => [Action, Condition?.['ForAllValues:StringLike']]), [
+    [['dynamodb:GetItem', 'dynamodb:ConditionCheckItem'], undefined],
+    ['dynamodb:PutItem', { 'dynamodb:LeadingKeys': ['#claim#*'] }],
+  ]);
+  template.hasResourceProperties('AWS::DynamoDB::Table', {
+    GlobalSecondaryIndexes: [Match.objectLike({ IndexName: 'due' })],
+    TimeToLiveSpecification: { AttributeName: 'expires_at', Enabled: true },
+  });
+});
+
 test('switching timers on changes no table and no queue', () => {
   const [without, withTimers] = [false, true].map((timers) => {
     const stack = new Stack(new App(), 'Shop');

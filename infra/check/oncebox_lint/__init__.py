@@ -20,5 +20,5 @@ from .second_policies import second_policies
 from .stacks import nested_interfaces, nested_templates
 from .subscription_filters import closed_filters, invalid_filters, unsent_keys
 from .tables import consumer_tables, expiry, table_format, table_keys, table_ttl
-from .timers import firing
+from .timers import cancelled_events, firing
 from .topics import shared_dead_letters, subscriptions

@@ -10,6 +10,7 @@ from .rule import Problems, rule
 from .system import SHARED_TABLES, System
 from .values import as_dict, as_list
 
+CLAIMS = "#claim#*"  # the marks in a timers table, which all consumers share
 READS = ("GetItem", "BatchGetItem", "Query", "Scan", "ConditionCheckItem")
 ITEM_ACTIONS = [f"dynamodb:{action}" for action in (*READS, "PutItem", "UpdateItem", "DeleteItem", "BatchWriteItem")]
 
@@ -55,4 +56,4 @@ def business_tables(system: System) -> set[str]:
 
 def _is_prefix(key: Any) -> bool:
     text = key.get("Fn::Sub") if isinstance(key, dict) else key
-    return not isinstance(text, str) or bool(re.fullmatch(r"[^#*?]+#.*", text))
+    return not isinstance(text, str) or text == CLAIMS or bool(re.fullmatch(r"[^#*?]+#.*", text))

@@ -33,7 +33,10 @@ def expiry(system: System) -> Problems:
     }
     for table, properties in system.all_tables():
         for setting, loss in lost.items():
-            if table in system.tables(setting) and system.is_on(as_dict(properties.get("TimeToLiveSpecification")).get("Enabled")):
+            ttl = as_dict(properties.get("TimeToLiveSpecification"))
+            # No waiting timer has this attribute.
+            spares_rows = setting == "TIMERS_TABLE" and system.value(ttl.get("AttributeName")) == "expires_at"
+            if table in system.tables(setting) and system.is_on(ttl.get("Enabled")) and not spares_rows:
                 yield (table, "Properties", "TimeToLiveSpecification"), f"this {setting} has a TTL, so {loss}"
 
 
@@ -100,12 +103,13 @@ def _uses(system: System) -> list[tuple[str, Json, Use]]:
         settings = system.settings(function)
         partition, sort, ttl = (system.value(settings.get(f"INBOX_{each}")) for each in ("PARTITION_KEY", "SORT_KEY", "TTL_ATTRIBUTE"))
         keeps_rows = system.setting(function, "OUTBOX_KEEP_DAYS", 0) > 0
+        keeps_fired = function in system.firing_functions() and system.setting(function, "OUTBOX_FORMAT", 9) >= 10
         for use in (
             Use("INBOX_TABLE", [partition or "pk", *([sort] if sort else [])], ttl=ttl or "expires_at"),
             Use("OUTBOX_TABLE", ["pk", "sk"], *(("pending", "expires_at") if keeps_rows else ())),
             Use("QUARANTINE_TABLE", ["pk", "sk"], "by_owner"),
             Use("PENDING_CALLS_TABLE", ["pk"]),
-            Use("TIMERS_TABLE", ["pk", "sk"], "due"),
+            Use("TIMERS_TABLE", ["pk", "sk"], "due", "expires_at" if keeps_fired else None),
         ):
             if (table := system.name(settings.get(use.setting))) in tables and (table, tables[table], use) not in found:
                 found.append((table, tables[table], use))

@@ -21,3 +21,17 @@ def firing(system: System) -> Problems:
         for setting in ("TIMERS_TABLE", "OUTBOX_TABLE"):
             if not system.settings(name).get(setting):
                 yield (name, "Properties", "Environment", "Variables"), f"a function that fires timers cannot start without {setting}"
+
+
+@rule("W9145", "Every consumer must drop the events of cancelled timers")
+def cancelled_events(system: System) -> Problems:
+    """A consumer without an inbox applies them in any case."""
+    if not system.firing_functions():
+        return
+    for function in dict.fromkeys(mapping.function for mapping, _, _ in system.queues()):
+        settings = system.settings(function)
+        if "INBOX_TABLE" in settings and not settings.get("TIMERS_TABLE"):
+            yield (function, "Properties", "Environment", "Variables"), (
+                "this consumer also applies the event of a timer that was cancelled or moved after it had fired; set TIMERS_TABLE, and "
+                "allow what docs/how-to/timers.md#turn-timers-on lists"
+            )

@@ -47,7 +47,8 @@ class Skip:
         seen_at: dict[str, int] = {}  # how much was skipped before each timer existed
         while True:
             self._settle()
-            timers = [each for each in self._scan(self._table) if "problem" not in each]
+            # Fired timers and the marks of their claims have no due time.
+            timers = [each for each in self._scan(self._table) if "due_at" in each and "problem" not in each]
             for each in timers:
                 each["due"] = int(each["due_at"]) - skipped + seen_at.setdefault(each["event_id"], skipped)
             first, now = min(timers, key=lambda each: each["due"], default=None), int(time.time() * 1000)

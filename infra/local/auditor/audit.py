@@ -4,7 +4,7 @@ The rules of the system, written here once more: an order debits its account and
 more than there is. A reserved order is captured, or declined if it costs too much for the payment provider. A captured order is
 mailed. A rejected or declined order is credited back, and the stock of a declined one is released.
 
-A reservation sets a timer, which the result of the payment cancels. If the timer fires first, the article counts an overdue payment.
+A reservation sets a timer, which the result of the payment cancels. If its event is committed first, the article counts an overdue payment.
 If billing keeps totals, they have the number, the sum and the largest of all debits.
 """
 
@@ -256,8 +256,10 @@ class Audit:
                 self.expect(event.at <= cancelled_by + CLOCK_MARGIN_MS, f"order {order_id}: its timer fired after it was cancelled")
             is_cancelled, fired = bool(results), len(firings)
             inventory.doubled += [f"order {order_id}: its timer fired {fired} times"] * (fired - 1)
-            overdue[order["sku"]] += fired
-            cancelled += is_cancelled and not fired
+            dropped = sum(event.event_id in self.seen.cancelled for event in firings)
+            self.expect(is_cancelled or not dropped, f"order {order_id}: the event of its timer was dropped without a cancel")
+            overdue[order["sku"]] += fired - dropped
+            cancelled += is_cancelled and fired == dropped
         for sku, stock in self.seen.stock.items():
             inventory.count(f"stock {sku}: overdue payments", overdue[sku], stock.get("overdue", 0))
         if not timeout_seconds:

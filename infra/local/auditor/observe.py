@@ -39,6 +39,7 @@ class Observed:
     written: list[Event] = field(default_factory=list)  # every row that was ever in the outbox
     outbox: list[dict] = field(default_factory=list)  # outbox rows that are not published
     timers: list[dict] = field(default_factory=list)  # timers that wait
+    cancelled: set[str] = field(default_factory=set)  # ids of the timers' events that a consumer has dropped
     published: list[Event] = field(default_factory=list)  # every copy
     inbox: Counter = field(default_factory=Counter)  # inbox keys by owner
     captures: list[dict] = field(default_factory=list)  # requests to the payment provider
@@ -77,6 +78,7 @@ class AuditQueue:
 def observe(system, accepted: list[str], published: list[Event]) -> Observed:
     aws, tables = system.aws, system.tables
     by_key = lambda table, key: {row[key]: row for row in scan(aws, tables[table])}
+    inbox = scan(aws, tables["inbox"])
     seen = Observed(
         accepted=accepted,
         published=published,
@@ -86,8 +88,9 @@ def observe(system, accepted: list[str], published: list[Event]) -> Observed:
         statuses=by_key("order-status", "order_id"),
         totals=by_key("charges", "order_id").get("#totals", {}),
         outbox=unpublished(system),
-        timers=scan(aws, tables["timers"]) if "timers" in tables else [],
-        inbox=Counter(row["pk"].partition("#")[0] for row in scan(aws, tables["inbox"]) if "oncebox_refused_at" not in row),
+        timers=[row for row in scan(aws, tables["timers"]) if "due_at" in row] if "timers" in tables else [],
+        cancelled={row["pk"].rpartition("#")[2] for row in inbox if '"cancelled":true' in row.get("oncebox_receipt", "")},
+        inbox=Counter(row["pk"].partition("#")[0] for row in inbox if "oncebox_refused_at" not in row),
         # Parts of a large body have no owner.
         quarantined=[row for row in scan(aws, tables["quarantine"]) if "owner" in row],
         dead_letters=sum(depth(aws, url) for url in system.dlqs.values()),

@@ -131,6 +131,14 @@ class Auditor(unittest.TestCase):
         self.assertIn("overdue payments: expected 1, found 2", problems(4000, counted=2))
         self.assertIn("neither fired nor been cancelled", problems(waiting=({"pk": "Order#o0"},)))
 
+    def test_the_event_of_a_timer_that_was_cancelled_after_it_had_fired_has_no_effect(self):
+        for counted, doubled in ((0, 0), (1, 1)):
+            seen, event = world(), Event("overdue", "PaymentOverdue", "o0", "{}", at=4000)
+            seen.published = [*(dataclasses.replace(each, at=9000) for each in seen.published), event]
+            seen.written, seen.cancelled, seen.stock["s"]["overdue"] = [*seen.written, event], {"overdue"}, counted
+            found = audit(seen, 1, DECLINED_FROM, timeout_seconds=4)
+            self.assertEqual((found.lost, len(found.doubled), found.unexplained, found.keys["timers_cancelled"]), ([], doubled, [], 5))
+
     def test_totals(self):
         right = {"orders": 6, "charged_cents": 1100, "largest_cents": 990}
         for totals, expected in (

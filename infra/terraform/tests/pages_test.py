@@ -104,7 +104,8 @@ class Pages(unittest.TestCase):
         self.assertEqual([(each["entries"], each["overdue"]) for each in stage.rows("stock") if each["entries"]], [(len(placed),) * 2])
         emitted = ["OrderPlaced", "StockReserved", "PaymentCaptured", "PaymentOverdue"] * len(placed)
         self.assertCountEqual([each["event_type"] for each in stage.rows("outbox")], emitted)
-        self.assertEqual([stage.quarantined(), stage.rows("pending-calls"), stage.rows("timers")], [[], [], []])
+        waiting = [each for each in stage.rows("timers") if "due_at" in each]
+        self.assertEqual([stage.quarantined(), stage.rows("pending-calls"), waiting], [[], [], []])
 
     def test_the_router_answers_at_its_url(self):
         with self.assertRaises(urllib.error.HTTPError) as refused:

@@ -367,6 +367,21 @@ Resources:
               Resource: !Select [2, !Split [',', !Join ['', [!Join [',', !Ref Shared], ',,,,,,,,,']]]]
               Condition: { 'ForAllValues:StringLike': { 'dynamodb:LeadingKeys': !Split [',', !Join ['', [!Join ['#*,', !Ref Emits], '#*']]] } }
             - !Ref AWS::NoValue
+          # A consumer drops the event of a cancelled timer, and otherwise claims it with a mark.
+          - !If
+            - HasTimers
+            - { Effect: Allow, Action: [dynamodb:GetItem, dynamodb:ConditionCheckItem], Resource: !Select [7, !Ref Shared] }
+            - !Ref AWS::NoValue
+          # One transaction can put a mark and a timer, so one statement allows both.
+          - !If
+            - HasTimers
+            - Effect: Allow
+              Action: dynamodb:PutItem
+              Resource: !Select [7, !Ref Shared]
+              Condition:
+                'ForAllValues:StringLike':
+                  'dynamodb:LeadingKeys': !If [EmitsEvents, !Split [',', !Join ['', ['#claim#*,', !Join ['#*,', !Ref Emits], '#*']]], ['#claim#*']]
+            - !Ref AWS::NoValue
           - !If
             - SchedulesEvents
             - Effect: Allow

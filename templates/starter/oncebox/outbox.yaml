@@ -401,6 +401,8 @@ Resources:
         - IndexName: due
           KeySchema: [{ AttributeName: due_shard, KeyType: HASH }, { AttributeName: due_at, KeyType: RANGE }]
           Projection: { ProjectionType: KEYS_ONLY }
+      # Only fired timers and the marks of their claims have this attribute.
+      TimeToLiveSpecification: { AttributeName: expires_at, Enabled: true }
       PointInTimeRecoverySpecification: { PointInTimeRecoveryEnabled: true }
       SSESpecification: !If [HasKey, { SSEEnabled: true, SSEType: KMS, KMSMasterKeyId: !Ref KmsKey }, !Ref AWS::NoValue]
   OutboxTimersFunction:
@@ -567,7 +569,7 @@ Resources:
 Outputs:
   Table: { Value: !Ref OutboxTable, Description: For OUTBOX_TABLE of a producer. }
   TableArn: { Value: !GetAtt OutboxTable.Arn, Description: A producer needs dynamodb:PutItem on it. }
-  TimersTable: { Value: !If [HasTimers, !Ref TimersTable, ''], Description: For TIMERS_TABLE of a producer. It is empty without Timers. }
+  TimersTable: { Value: !If [HasTimers, !Ref TimersTable, ''], Description: For TIMERS_TABLE of producers and consumers. It is empty without Timers. }
   Routes:
     Value: !Join
       - ''

@@ -10,6 +10,7 @@ impl Doctor<'_> {
         let system = &self.facts.system;
         for function in system.functions.iter().filter(|function| function.fires_timers()) {
             self.check_firing(function);
+            self.check_consumers_of(function);
         }
         for name in system.values(Setting::TimersTable) {
             let users =
@@ -48,10 +49,32 @@ impl Doctor<'_> {
                     "add the index, as docs/reference.md describes",
                 );
             }
-            if table.ttl.is_some() {
+            // No waiting timer has `expires_at`.
+            if table.ttl.as_deref().is_some_and(|attribute| attribute != "expires_at") {
                 let cost = "timers can disappear before they fire";
-                self.report("unexpected-ttl", name, "its rows expire", cost, "disable the table's TTL");
+                self.report("unexpected-ttl", name, "its rows expire", cost, "use the TTL attribute expires_at");
+            } else if users().any(|user| user.fires_timers() && user.setting(Setting::OutboxFormat) == Some("10")) {
+                self.check_ttl(name, "expires_at", "timers-ttl", "fired timers are kept and paid for without end");
             }
+        }
+    }
+
+    /// The functions of one stack share their namespace. A consumer without an inbox applies every event in any case.
+    fn check_consumers_of(&mut self, firing: &Function) {
+        let is_unchecked = |consumer: &&Function| {
+            consumer.namespace() == firing.namespace()
+                && consumer.setting(Setting::InboxTable).is_some()
+                && consumer.setting(Setting::TimersTable).is_none()
+        };
+        let facts = self.facts;
+        for consumer in facts.system.consumers().filter(is_unchecked) {
+            self.report(
+                "timers-consumer",
+                &consumer.name,
+                "it has no TIMERS_TABLE",
+                "it applies the event of a timer that was cancelled or moved after it had fired",
+                "set TIMERS_TABLE, and allow what docs/how-to/timers.md#turn-timers-on lists",
+            );
         }
     }
 

@@ -60,7 +60,8 @@ class Change:
             return f"emits {self.emitted[0]}"
         if self.setting == "TIMERS_TABLE" and not self.new:
             return f"cancels {self.old.get('event_type')}"
-        if self.setting == "TIMERS_TABLE" and self.new.get("event_id") != self.old.get("event_id"):
+        # A fired timer and the mark of its claim have no event_id.
+        if self.setting == "TIMERS_TABLE" and self.new.get("event_id") not in (None, self.old.get("event_id")):
             return f"schedules {self.new.get('event_type')} in {duration(float(self.new.get('due_at', 0)) / 1000 - time.time())}"
         if self.is_inbox_row or self.setting not in (None, "INBOX_TABLE"):
             return None

@@ -27,6 +27,7 @@ module "billing" {
   function    = module.billing_function.function
   shared      = module.outbox.shared
   event_types = ["OrderPlaced", "StockRejected", "PaymentDeclined"]
+  timers      = module.timers.table
 }
 
 # ---------------------------------------------------------------- inventory
@@ -125,6 +126,7 @@ module "notification" {
   function                   = module.notification_function.function
   shared                     = module.outbox.shared
   event_types                = ["PaymentCaptured"]
+  timers                     = module.timers.table
   makes_calls                = true
   visibility_timeout_seconds = 180
 }

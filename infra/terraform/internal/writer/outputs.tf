@@ -12,6 +12,6 @@ output "statements" {
     [for table in var.outbox[*] : { Effect = "Allow", Action = ["dynamodb:PutItem"], Resource = table.arn, Condition = local.own_rows }],
     [for table in var.timers[*] : {
       Effect = "Allow", Action = ["dynamodb:PutItem", "dynamodb:DeleteItem"], Resource = table.arn, Condition = local.own_rows
-    }],
+    } if length(var.emits) > 0],
   )
 }

@@ -51,7 +51,7 @@ locals {
       "has no permission for its PENDING_CALLS_TABLE. Set makes_calls = true",
 
       length(var.emits) > 0 ? (var.outbox != null ? "" : "emits events, so it needs outbox = module.outbox.table") :
-      (var.outbox == null && var.timers == null ? "" : "has no permission to write events. Set emits to their aggregate types"),
+      (var.outbox == null ? "" : "has no permission to write events. Set emits to their aggregate types"),
 
       local.numbers.RETRY_HOURS <= local.most_retry_hours ? "" :
       "would use up its deliveries before it gives up. Set RETRY_HOURS to at most ${local.most_retry_hours}",

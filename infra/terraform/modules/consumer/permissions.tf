@@ -3,6 +3,9 @@ locals {
   row_actions = ["dynamodb:GetItem", "dynamodb:BatchGetItem", "dynamodb:PutItem", "dynamodb:UpdateItem", "dynamodb:ConditionCheckItem"]
   senders     = concat(var.senders, var.shared.senders)
 
+  # One transaction can put a mark and a timer, so one statement allows both.
+  marks = { "ForAllValues:StringLike" = { "dynamodb:LeadingKeys" = concat(["#claim#*"], [for type in var.emits : "${type}#*"]) } }
+
   # Not from the topic, which can belong to another account.
   partition = split(":", var.shared.inbox.arn)[1]
   account   = split(":", var.shared.inbox.arn)[4]
@@ -95,6 +98,9 @@ resource "aws_iam_role_policy" "this" {
       } if var.makes_calls],
       [for key in distinct(compact([var.kms_key_arn, var.shared.kms_key_arn])) : { Effect = "Allow", Action = "kms:Decrypt", Resource = key }],
       [{ Effect = "Allow", Action = ["logs:CreateLogStream", "logs:PutLogEvents"], Resource = "${local.log_group_arn}:*" }],
+      # A consumer drops the event of a cancelled timer, and otherwise claims it with a mark.
+      [for table in var.timers[*] : { Effect = "Allow", Action = ["dynamodb:GetItem", "dynamodb:ConditionCheckItem"], Resource = table.arn }],
+      [for table in var.timers[*] : { Effect = "Allow", Action = ["dynamodb:PutItem"], Resource = table.arn, Condition = local.marks }],
       module.writer.statements,
     )
   })

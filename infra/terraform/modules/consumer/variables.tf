@@ -172,7 +172,7 @@ variable "outbox" {
 }
 
 variable "timers" {
-  description = "The output `table` of the module `timers`, if the function schedules or cancels events of the types in `emits`."
+  description = "The output `table` of the module `timers`, if the service has timers. Without it, the consumer also applies the events of timers that were cancelled after they had fired."
   type        = object({ name = string, arn = string })
   default     = null
 }

@@ -37,6 +37,12 @@ resource "aws_dynamodb_table" "timers" {
     }
   }
 
+  # Only fired timers and the marks of their claims have this attribute.
+  ttl {
+    attribute_name = "expires_at"
+    enabled        = true
+  }
+
   server_side_encryption {
     enabled     = var.shared.kms_key_arn != null
     kms_key_arn = var.shared.kms_key_arn

@@ -1,5 +1,5 @@
 output "table" {
-  description = "For the variable `timers` of consumers and producers."
+  description = "For the variable `timers` of every consumer, and of the producers that set or cancel timers."
   value       = { name = aws_dynamodb_table.timers.name, arn = aws_dynamodb_table.timers.arn }
 }
 

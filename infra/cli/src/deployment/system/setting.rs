@@ -36,6 +36,7 @@ settings! {
     InboxWindowDays = "INBOX_WINDOW_DAYS",
     MaxReceiveCount = "MAX_RECEIVE_COUNT",
     MetricsNamespace = "METRICS_NAMESPACE",
+    OutboxFormat = "OUTBOX_FORMAT",
     OutboxKeepDays = "OUTBOX_KEEP_DAYS",
     OutboxTable = "OUTBOX_TABLE",
     PendingCallsTable = "PENDING_CALLS_TABLE",

@@ -28,8 +28,13 @@ pub(super) static CASES: LazyLock<Value> = LazyLock::new(|| {
 
 pub(super) fn function(name: &str, settings: &[(&str, &str)], mappings: Vec<Mapping>) -> Function {
     let routes = r#"{"Order": ["arn:aws:sns:r:1:orders"]}"#;
-    let common =
-        [("OUTBOX_TABLE", "outbox"), ("QUARANTINE_TABLE", "quarantine"), ("ROUTES", routes), ("OUTBOX_KEEP_DAYS", "7")];
+    let common = [
+        ("OUTBOX_TABLE", "outbox"),
+        ("OUTBOX_FORMAT", "10"),
+        ("QUARANTINE_TABLE", "quarantine"),
+        ("ROUTES", routes),
+        ("OUTBOX_KEEP_DAYS", "7"),
+    ];
     Function {
         name: name.to_owned(),
         arn: format!("arn:aws:lambda:r:1:function:{name}"),
@@ -167,7 +172,8 @@ impl Changed<'_> {
         billing.timeout = Duration::from_secs(self.get("consumer.timeout"));
         billing.settings.extend(self.get::<HashMap<String, String>>("consumer.settings"));
         billing.settings.retain(|name, _| name != "QUARANTINE_TABLE" || self.get("consumer.quarantine"));
-        billing.settings.extend(self.only("timers.exists", "timers").map(|table| ("TIMERS_TABLE".to_owned(), table)));
+        let timers = self.only("timers.exists", "timers").filter(|_| self.get("timers.checked"));
+        billing.settings.extend(timers.map(|table| ("TIMERS_TABLE".to_owned(), table)));
         // As `Function::new` does.
         billing.settings.retain(|_, value| !value.is_empty());
         let twin = self.only("consumer.twin", "twin").map(|name| Function { name, ..billing.clone() });
