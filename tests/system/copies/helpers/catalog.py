@@ -178,7 +178,7 @@ class Catalog:
     def _is_quiet(self):
         if any(depth(self.aws, queue) for queue in self.names.queues.values()):
             return False
-        if self.items("timers"):
+        if any("due_at" in row for row in self.items("timers")):
             invoke(self.aws, self.names.functions["outbox-timers"], {})  # instead of the schedule
             return False
         return not any("pending" in row for row in self.items("outbox"))
