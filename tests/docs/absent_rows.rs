@@ -49,7 +49,7 @@ async fn hold(asked: Message<Asked>, reads: Reads, decides: Decides) -> Result<E
             return Ok(Effects::new());
         }
     }
-    let take = seats.item((show, seat)).set("holder", user).set("expires_at", now + 900);
+    let take = seats.item((show, seat)).set("holder", user).set("expires_at", now + 900).or_create();
     Ok(Effects::new().apply(take).emit(Granted { user: user.clone() }))
 }
 

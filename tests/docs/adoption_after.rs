@@ -32,6 +32,7 @@ fn a_copy_is_credited_once() {
     Given::new()
         .strict()
         .table("app", ["PK", "SK"])
+        .put("app", serde_json::json!({ "PK": "ACCOUNT#a-1", "SK": "BALANCE" }))
         .function(credits)
         .when(SqsMessage::body(r#"{"eventId": "e-1", "kind": "credited", "account": "a-1", "cents": 250}"#))
         .republished()

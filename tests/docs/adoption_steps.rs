@@ -107,6 +107,7 @@ fn only_a_completed_record_skips_its_event() {
         |env: &Env| env.consumer("credits", ()).decode(decoder()).on_type("credited", credit_unless_recorded);
     let record = |id: &str, status: &str| json!({"id": key_of(id), "status": status});
     let given = given().put("app", record("done", "COMPLETED")).put("app", record("begun", "INPROGRESS"));
+    let given = given.put("app", json!({"id": "a-1"}));
     let done = given.function(wire).when_batch(["done", "begun", "new"].map(message));
     let done =
         done.then_verdicts(["applied", "permanent", "applied"])
@@ -138,7 +139,8 @@ fn a_repeated_invocation_of_the_moved_producer_credits_once() {
     let handler = async |event: Message<Credited>| anyhow::Ok(credit(&event));
     let wire =
         move |env: &'static Env| env.consumer("credits", ()).decode(decoder()).on_type("credited", handler);
-    let system = given().system().function(wire, ["credited"]).seeds([0]).crash_at_every_request();
+    let given = given().put("app", json!({"id": "a-1"}));
+    let system = given.system().function(wire, ["credited"]).seeds([0]).crash_at_every_request();
     let invalid_key = "März, \"Nr. 7\"";
     system.run(|run| {
         let mut invoke = |id: &str, sent_at: u8| -> Result<Value, Error> {

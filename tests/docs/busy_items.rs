@@ -55,7 +55,7 @@ fn with_a_checked_read_each_buyer_gets_another_ticket_number() {
             return Ok(Effects::new().emit(SoldOut { order_id: order.order_id.clone() }));
         };
         let effects = Effects::new().apply(stock.item("ticket").subtract("available", 1).leaving_at_least(0));
-        Ok::<_, HandlerError>(effects.apply(stock.item(&order.order_id).set("number", number)))
+        Ok::<_, HandlerError>(effects.apply(stock.item(&order.order_id).set("number", number).or_create()))
     };
     let sales = move |env: &'static Env| env.consumer("sales", env.table("STOCK_TABLE", ["sku"])).on(sell);
     let stock = serde_json::json!({ "sku": "ticket", "available": 3 });

@@ -45,7 +45,7 @@ async fn quote(event: Message<OrderPlaced>, quotes: Table) -> Result<HttpCall, H
     let request = Request::new(oncebox::http::Method::GET, "/rate");
     let call = HttpCall::not_idempotent(request, OnUnknown::SendAgain);
     Ok(call.then(move |response, _reads| {
-        let quote = quotes.item(event.id()).set("expires_at", event.now().as_second() + 3600);
+        let quote = quotes.item(event.id()).set("expires_at", event.now().as_second() + 3600).or_create();
         async move { Ok(Effects::new().apply(quote.set("rate", response.json::<u32>()?))) }
     }))
 }

@@ -161,6 +161,7 @@ mod tests {
         Given::new()
             .strict()
             .table("stock", ["sku"])
+            .put("stock", json!({ "sku": "tea" }))
             .function(sales_of_both_versions)
             .when(&order("tea", 2))
             .redelivered()

@@ -17,7 +17,10 @@ mod first_http_call {
         const SUCCEEDED: &str = r#"{"status": "succeeded"}"#;
 
         fn answered(status: u16, body: &str) -> Scenario<Consumer> {
-            let given = Given::new().strict().table("orders", ["order_id"]);
+            let given = Given::new()
+                .strict()
+                .table("orders", ["order_id"])
+                .put("orders", json!({ "order_id": "o-1" }));
             let scenario = given.setting("PAYMENT_URL", "https://pay.test").function(payment);
             scenario.kit().provider("PAYMENT").on_send(Response::new(status, body));
             scenario.when(&OrderPlaced { order_id: "o-1".into(), account_id: "a-1".into(), amount_cents: 1 })

@@ -39,7 +39,11 @@ fn system(usage_key: UsageKey, subscription: Subscription) -> System {
         let charge = riders.item(&ride.rider).add("billed_minutes", billed);
         Ok::<_, HandlerError>(Effects::new().apply(count).apply(charge))
     };
-    let system = Given::new().strict().table("riders", ["id"]).system();
+    let system = Given::new()
+        .strict()
+        .table("riders", ["id"])
+        .put("riders", serde_json::json!({"id": "ann"}))
+        .system();
     system
         .function(move |env| env.consumer("billing", env.table("RIDERS_TABLE", ["id"])).on(bill), subscription)
 }

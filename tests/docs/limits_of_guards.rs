@@ -147,7 +147,7 @@ async fn outside_of_an_event_or_request_only_the_reads_of_the_closure_are_checke
         let decide = async |reads: Reads| {
             let n = if is_inside { count(&reads).await? } else { outside };
             memory.put_value("items", json!({"id": "a", "n": 2}));
-            Ok::<_, Error>((Transaction::new().apply(items().item("copy").set("n", n)), ()))
+            Ok::<_, Error>((Transaction::new().apply(items().item("copy").set("n", n).or_create()), ()))
         };
         outbox.run(decide).await.unwrap();
         assert_eq!(memory.value::<Value>("items", "copy").unwrap()["n"], copy);
@@ -212,7 +212,7 @@ async fn a_mapper_that_locks_by_a_version_notices_only_writes_that_raise_it() {
             Ok::<_, Error>((Transaction::new().apply(write), ()))
         };
         outbox.run(ours).await.unwrap();
-        let save = items().put(Account { version: 2, ..loaded }).if_eq("version", 1);
+        let save = items().replace(Account { version: 2, ..loaded }).if_eq("version", 1);
         let is_refused = outbox.commit(Transaction::new().apply(save)).await.is_err();
         assert_eq!((is_refused, stored(&memory).unwrap()["n"] == 1), (is_kept, is_kept), "{how}");
     }
@@ -220,7 +220,7 @@ async fn a_mapper_that_locks_by_a_version_notices_only_writes_that_raise_it() {
 
 /// Another program has stored both flags as numbers.
 #[tokio::test]
-async fn a_condition_is_right_only_with_the_stored_type() {
+async fn a_condition_takes_a_stored_1_for_true() {
     let memory = MemoryStore::new().table("items", ["id"]);
     memory.put_value("items", json!({"id": "a", "active": 1, "blocked": 1}));
     let outbox = Outbox::new(database(memory), "outbox", "/test");
@@ -229,7 +229,7 @@ async fn a_condition_is_right_only_with_the_stored_type() {
 
     assert_eq!(
         [holds(item().if_eq("active", true)).await, holds(item().if_ne("blocked", true)).await],
-        [false, true]
+        [true, false]
     );
     assert_eq!(
         [holds(item().if_eq("active", 1)).await, holds(item().if_ne("blocked", 1)).await],

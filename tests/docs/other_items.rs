@@ -88,7 +88,8 @@ fn billing_api(env: &Env) -> impl Function {
 
 fn dunning(unchecked: &str) -> System {
     let given = Given::new().strict().table("invoices", ["id"]).table("accounts", ["id"]);
-    let given = given.setting("UNCHECKED", unchecked);
+    let row = serde_json::json!({ "id": "a-1" });
+    let given = given.put("invoices", &row).put("accounts", &row).setting("UNCHECKED", unchecked);
     let wire = |env: &'static Env| env.consumer("dunning", side(env, "handler")).on(wait).on(suspend);
     given.system().function(wire, ["InvoiceSent", "InvoiceDue"])
 }

@@ -4,7 +4,7 @@ use oncebox::prelude::*;
 use serde::de::IgnoredAny;
 
 async fn count(event: Message<IgnoredAny>, history: Table) -> Result<Effects, HandlerError> {
-    Ok(Effects::new().apply(history.item(Message::subject(&event)).add("changes", 1)))
+    Ok(Effects::new().apply(history.item(Message::subject(&event)).add("changes", 1).or_create()))
 }
 
 fn history(env: &Env) -> impl Function {

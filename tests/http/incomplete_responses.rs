@@ -51,7 +51,7 @@ fn given(guarantee: Guarantee, part: Part) -> (Scenario<Consumer>, Arc<Mutex<Set
     let deployed = Arc::new(Mutex::new((|call| call) as Settings));
     let handler = move |_: Message<Paid>, deployed: Arc<Mutex<Settings>>| async move {
         let call = guarantee.call(Request::post("/receipts")).then(move |response, _| async move {
-            let receipt = Table::new("receipts", ["id"]).item("a");
+            let receipt = Table::new("receipts", ["id"]).item("a").or_create();
             Ok(Effects::new().apply(receipt.set("read", (part.read)(&response)).add("times", 1)))
         });
         Ok::<_, HandlerError>(deployed.lock().unwrap()(call))

@@ -49,6 +49,10 @@ def batch(*amounts):
     return {"Records": [RECORD | {"messageId": event["id"], "body": json.dumps(event)} for event in events]}
 
 
+def open_account(aws, names):
+    aws["dynamodb"].put_item(TableName=names.tables["accounts"], Item={"account_id": {"S": "a-1"}})
+
+
 def balance(aws, names, attribute="balance_cents"):
     account = aws["dynamodb"].get_item(TableName=names.tables["accounts"], Key={"account_id": {"S": "a-1"}}).get("Item", {})
     return int(account[attribute]["N"]) if attribute in account else 0
@@ -90,7 +94,7 @@ class Products:
 
     def test_project_passes_its_tests_and_applies_an_event_once(self):
         project = self.project()
-        self.assertIn("test result: ok. 5 passed", project.run("cargo test"))
+        self.assertIn("test result: ok. 6 passed", project.run("cargo test"))
         self.assertEqual(deliver_twice(project), CHARGED_ONCE)
         for file in filter(lambda path: path.is_file(), project.folder.rglob("*")):
             for clone in (bytes(ROOT), bytes(project.folder.parent / "oncebox"), b"../oncebox/"):
@@ -126,7 +130,9 @@ class Products:
         project.run(for_this_machine("cargo lambda build --release --arm64 --output-format zip"))
         project.run("cdk bootstrap --no-notices aws://000000000000/$AWS_REGION")
         project.run("cdk deploy --no-notices --app 'node app.js' --require-approval never")
-        self.assert_charges(aws, stack.names(aws, "shop"), 450)
+        names = stack.names(aws, "shop")
+        open_account(aws, names)
+        self.assert_charges(aws, names, 450)
 
 
 class Readme(Step):
@@ -194,6 +200,7 @@ class WaysIn(Step):
         project.run(build)
         for stage in stages:
             project.export(email="ann@example.com").run(deploy.replace("shop-dev", stage))
+            open_account(aws, stack.names(aws, stage))
         return project, aws, [stack.names(aws, stage) for stage in stages]
 
     def test_sam_deploy_runs_two_stages_side_by_side(self):
@@ -255,6 +262,8 @@ class Cdk(Step):
         install_cli(project, "$url")
         with project.start(documented(LOCALLY, "--watch")) as runner:
             source = runner.wait_for(r"source \S+\n")
+            # With `--watch`, the runner seeds no account.
+            self.edit(project.folder / "src/lib.rs", "order.amount_cents);", "order.amount_cents).or_create();")
             project.run(documented(LOCALLY, "cargo lambda build"))
             project.run(source + documented(DEPLOY, "aws-cdk init").replace("npx aws-cdk", "cdk"))  # the pinned version
             infra, app = project.cd("infra"), project.folder / "infra/bin/infra.ts"

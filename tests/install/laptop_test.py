@@ -44,7 +44,7 @@ SAMPLE = ROOT / "events" / "samples" / "sqs-order-placed.json"
 EDITS = (
     ("pub amount_cents: u64,", r"\g<0> #[serde(default)] pub note: String,"),
     (r"CREATED, Json\(order", r"\g<0>.order_id"),
-    (r"\.apply\(debit", r'\g<0>.add("note_bytes", order.note.len() as u64)'),
+    (r"\.apply\(debit", r'\g<0>.add("note_bytes", order.note.len() as u64).or_create()'),
     ("let account = ", r'if order.account_id == "account-0001" { return Err(HandlerError::transient("the bank is closed")); }\n\g<0>'),
 )
 

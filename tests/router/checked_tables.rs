@@ -28,7 +28,7 @@ fn sessions() -> Table {
 }
 
 fn copy(n: u32) -> Transaction {
-    Transaction::new().apply(Table::new("orders", ["id"]).item("o-1").set("n", n))
+    Transaction::new().apply(Table::new("orders", ["id"]).item("o-1").set("n", n).or_create())
 }
 
 async fn read(reads: &Reads, sessions: &Table) -> Result<u32, HandlerError> {

@@ -99,7 +99,7 @@ fn only_kept_rows_exceed_the_limit_of_all() {
     {
         let decide = async |reads: Reads| {
             reads.all::<Line>(lines(app().scan()).limit(1)).await?;
-            Ok::<_, Error>((Transaction::new().apply(app().put(line(9))), ()))
+            Ok::<_, Error>((Transaction::new().apply(app().replace(line(9))), ()))
         };
         let api = given(rows).producer(|kit| kit.outbox());
         assert_eq!(
@@ -234,9 +234,11 @@ fn a_filter_hides_no_mistake_of_a_put() {
     let scan = || app().unchecked().scan();
     for list in [lines(scan()), scan().filter(|row: Value| row["kind"] == "line")] {
         assert!(mistakes_of(list.clone(), "1", |line: Line| app().put(line)).is_empty());
-        assert_eq!(mistakes_of(list.clone(), "1", |line: Line| app().put(json!(line))), ["put-erases-attribute"]);
+        assert_eq!(mistakes_of(list.clone(), "1", |line: Line| app().put(json!(line))), ["unguarded-put"]);
         assert_eq!(
-            mistakes_of(list, "0.12345678912345678912345", |row: Value| app().put(row.as_object().unwrap())),
+            mistakes_of(list, "0.12345678912345678912345", |row: Value| app()
+                .item(("o", 1))
+                .set("quantity", &row["quantity"])),
             ["put-changes-type"]
         );
     }

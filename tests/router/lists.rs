@@ -94,7 +94,7 @@ fn the_items_of_a_consistent_list_are_guarded_when_they_are_written() {
 #[test]
 fn the_kit_refuses_an_item_whose_index_key_dynamodb_refuses() {
     for user in [json!(null), json!(""), json!(7), json!("x".repeat(2049))] {
-        let put = Table::new("orders", ["id"]).put(json!({ "id": "o", "user": user, "at": 1 }));
+        let put = Table::new("orders", ["id"]).replace(json!({ "id": "o", "user": user, "at": 1 }));
         (given().producer(|kit| kit.outbox()))
             .when_called(async |outbox| outbox.commit(Transaction::new().apply(put)).await)
             .then_returned(|result| assert!(matches!(result, Err(CommitError::Rejected(_))), "{result:?}"));

@@ -186,7 +186,7 @@ fn a_path_that_misses_the_route_and_its_login_gets_no_stored_response() {
 #[test]
 fn a_failed_login_that_is_counted_is_counted_once() {
     let count = async |commit: Commit| {
-        let count = Table::new("orders", ["id"]).item("failures").add("count", 1);
+        let count = Table::new("orders", ["id"]).item("failures").add("count", 1).or_create();
         commit.run(async |_| Ok((Transaction::new().apply(count), StatusCode::UNAUTHORIZED))).await
     };
     with_routes(Router::new().fallback(count))

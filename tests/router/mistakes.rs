@@ -79,7 +79,7 @@ fn an_error_s_type_decides_its_status_and_not_its_text() {
     then_problem(with_routes(Router::new().fallback(permanent)).when_requested(order("k")), 400, "invalid-value");
 
     let twice = async |commit: Commit| {
-        let put = || Table::new("has no route", ["id"]).put(json!({ "id": "o" }));
+        let put = || Table::new("has no route", ["id"]).replace(json!({ "id": "o" }));
         commit.run(async |_| Ok((Transaction::new().apply(put()).apply(put()), ()))).await
     };
     then_problem(with_routes(Router::new().fallback(twice)).when_requested(order("k")), 422, "not-storable");

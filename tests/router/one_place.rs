@@ -33,7 +33,7 @@ fn given() -> Given {
 }
 
 fn add(id: &str, cents: i64) -> Transaction {
-    Transaction::new().apply(accounts().item(id).add("cents", cents))
+    Transaction::new().apply(accounts().item(id).add("cents", cents).or_create())
 }
 
 async fn read(reads: &Reads) -> Result<Account, HandlerError> {
@@ -236,7 +236,7 @@ fn a_route_with_either_kind_of_key_debits_once_and_one_that_only_reads_is_not_st
 
 #[test]
 fn a_login_layer_can_read_and_renew_its_session_and_its_route_can_still_be_repeated() {
-    let renewal = || Transaction::new().apply(accounts().item("session").set("cents", 1)).safe_to_repeat();
+    let renewal = || Transaction::new().apply(accounts().item("session").set("cents", 1).or_create()).safe_to_repeat();
     let login = move |State((outbox, is_inside)): State<(Outbox, bool)>, reads: Reads, request: Request, next: Next| async move {
         if is_inside {
             let renew = async move |reads: Reads| {
@@ -314,7 +314,7 @@ fn concurrent_requests_renew_one_session_if_its_read_is_in_the_closure() {
     async fn login(State(outbox): State<Outbox>, request: Request, next: Next) -> Result<Response, ApiError> {
         let renew = async |reads: Reads| {
             let session: Account = reads.get_item(&accounts(), "session").await?.unwrap_or_default();
-            let renewal = accounts().item("session").set("cents", session.cents + 1);
+            let renewal = accounts().item("session").set("cents", session.cents + 1).or_create();
             Ok::<_, ApiError>((Transaction::new().apply(renewal).safe_to_repeat(), ()))
         };
         outbox.run(renew).await?;

@@ -61,7 +61,7 @@ impl Code {
         read_others(reads, before).await?;
         let other = read(reads, &rows, DOCTORS[1 - own]).await?;
         read_others(reads, after).await?;
-        Ok((!other.is_off).then(|| rows.item((doctor, "-")).set("is_off", true)))
+        Ok((!other.is_off).then(|| rows.item((doctor, "-")).set("is_off", true).or_create()))
     }
 
     fn api(self, env: &Env) -> impl Function + use<> {
@@ -103,8 +103,15 @@ async fn join(commit: Commit, State(code): State<Code>) -> Response {
             return Err(ApiError::new(409, "the team is archived"));
         }
         read_others(&reads, code.other_reads[0].1).await?;
-        let joined = Transaction::new().apply(rows.item(("team", "member#a")).set("changes", 0));
-        Ok((if code.is_checked[0] { joined.apply(rows.item(("team", "-")).add("changes", 1)) } else { joined }, ()))
+        let joined = Transaction::new().apply(rows.item(("team", "member#a")).set("changes", 0).or_create());
+        Ok((
+            if code.is_checked[0] {
+                joined.apply(rows.item(("team", "-")).add("changes", 1).or_create())
+            } else {
+                joined
+            },
+            (),
+        ))
     };
     commit.run(decide).await
 }
@@ -120,13 +127,17 @@ async fn archive(commit: Commit, State(code): State<Code>) -> Response {
         if !reads.all::<Row>(rows.unchecked().list("team").begins_with("member#")).await?.is_empty() {
             return Err(ApiError::new(409, "the team has members"));
         }
-        Ok((Transaction::new().apply(rows.item(("team", "-")).set("is_off", true)), ()))
+        Ok((Transaction::new().apply(rows.item(("team", "-")).set("is_off", true).or_create()), ()))
     };
     commit.run(decide).await
 }
 
 async fn close(commit: Commit) -> Response {
-    commit.run(async |_| Ok((Transaction::new().apply(rows(false).item(("ward", "-")).set("is_off", true)), ()))).await
+    commit
+        .run(async |_| {
+            Ok((Transaction::new().apply(rows(false).item(("ward", "-")).set("is_off", true).or_create()), ()))
+        })
+        .await
 }
 
 /// Is refused at its first read if the ward was closed before. Otherwise, it reads the ward again much later, and marks it.
@@ -140,7 +151,7 @@ async fn move_unless_closed(commit: Commit, State(code): State<Code>) -> Respons
         let is_open = !read(&reads, &rows, "ward").await?.is_off;
         read_others(&reads, 1).await?;
         let is_closed = read(&reads, &rows, "ward").await?.is_off;
-        Ok((Transaction::new().apply(rows.item(("patient", "-")).set("is_off", is_open && is_closed)), ()))
+        Ok((Transaction::new().apply(rows.item(("patient", "-")).set("is_off", is_open && is_closed).or_create()), ()))
     };
     commit.run(decide).await
 }

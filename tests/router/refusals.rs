@@ -52,7 +52,7 @@ impl Attempt {
                 return Err(ApiError::new(409, "the offer has ended"));
             }
             sleep(self.delay / 2).await;
-            let add = Table::new("orders", ["id"]).item("o").add("quantity", 1);
+            let add = Table::new("orders", ["id"]).item("o").add("quantity", 1).or_create();
             let add = if self.refused_in == Some(Place::Condition) { add.if_eq("is_open", true) } else { add };
             Ok((Transaction::new().apply(add), ()))
         };

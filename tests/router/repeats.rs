@@ -60,7 +60,7 @@ fn closing_routes(is_closed: bool) -> Router<Table> {
     let commit = async |commit: Commit, id: &str| {
         commit
             .run(async |_| {
-                Ok((Transaction::new().apply(Table::new("orders", ["id"]).put(json!({ "id": id }))), "placed"))
+                Ok((Transaction::new().apply(Table::new("orders", ["id"]).replace(json!({ "id": id }))), "placed"))
             })
             .await
     };
@@ -237,7 +237,9 @@ fn a_mistake_of_the_deployment_or_the_code_is_a_server_error() {
     then_problem(routed.producer_function(shop).when_requested(order("k")), 500, "failed");
     let wrong_key = async |commit: Commit| {
         commit
-            .run(async |_| Ok((Transaction::new().apply(Table::new("orders", ["pk"]).item("o").set("n", 1)), ())))
+            .run(async |_| {
+                Ok((Transaction::new().apply(Table::new("orders", ["pk"]).item("o").set("n", 1).or_create()), ()))
+            })
             .await
     };
     then_problem(with_routes(Router::new().fallback(wrong_key)).when_requested(order("k")), 500, "failed");

@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::shop::{Api, given, last, then_problem};
 
 fn add_one() -> Transaction {
-    Transaction::new().apply(Table::new("orders", ["id"]).item("o-1").add("quantity", 1))
+    Transaction::new().apply(Table::new("orders", ["id"]).item("o-1").add("quantity", 1).or_create())
 }
 
 /// Serves a route that may also commit through the outbox.

@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::process::Command;
 use std::sync::mpsc;
 
+use aws_sdk_dynamodb::types::Put;
 use oncebox::dynamodb::Store;
 use oncebox::time::{Clock, SystemClock};
 use oncebox_testing::{SqsBatch, item, number, text};
@@ -53,6 +54,8 @@ async fn the_consumer_starts_with_the_settings_of_the_page() {
 
     let emulator = Dynoxide::start().unwrap();
     let store = emulator.store(&[("accounts", "account_id")]).await.unwrap();
+    let account = Put::builder().table_name("accounts").item("account_id", text("a-1"));
+    store.put(account.build().unwrap()).await.unwrap();
     let data = json!({"order_id": "o-1", "account_id": "a-1", "amount_cents": 450});
     let order = json!({"specversion": "1.0", "id": "1", "source": "/shop", "type": "OrderPlaced", "data": data});
     let event = SqsBatch::standard("billing").record("m-1", &order.to_string()).to_json();

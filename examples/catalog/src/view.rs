@@ -55,7 +55,7 @@ async fn copy(new: Product, reads: Reads, view: View) -> Result<Effects, Handler
             effects = effects.apply(counts.item(category).subtract("products", 1));
         }
         if let Some(category) = &new.category {
-            effects = effects.apply(counts.item(category).add("products", 1));
+            effects = effects.apply(counts.item(category).add("products", 1).or_create());
         }
     }
     Ok(effects)

@@ -36,10 +36,11 @@ async fn book(charge: Message<Charge>, reads: Reads, tables: Tables) -> Result<E
         other => return Err(Permanent::new(format!("refund: the reservation is {other}")).into()),
     }
     let organiser = tables.organiser(&reads, &reservation.concert_id).await?;
+    // An organiser's balance begins with the first payment.
     let account = tables.accounts.item(organiser);
     Ok(Effects::new()
         .apply(tables.set_status(id, "paid"))
-        .apply(account.add("balance_cents", charge.amount))
+        .apply(account.add("balance_cents", charge.amount).or_create())
         .cancel::<HoldEnded>(id, UNPAID)
         .emit(ReservationPaid {
             reservation_id: id.clone(),

@@ -65,7 +65,7 @@ async fn charge(event: Message<OrderPlaced>, tables: Tables) -> Result<Effects, 
         .map_err(|_| HandlerError::permanent("the amount is larger than a balance can be"))?;
     let charge =
         Charge { order_id: line.order_id.clone(), account_id: line.account_id.clone(), amount_cents, refunded: false };
-    Ok(change_balance(&tables, &line.account_id, -amount_cents).apply(tables.charges.put(&charge)))
+    Ok(change_balance(&tables, &line.account_id, -amount_cents).apply(tables.charges.replace(&charge)))
 }
 
 /// Returns what was charged for the order to the account that paid it.

@@ -19,6 +19,6 @@
 
 pub use crate::database::Database;
 pub use crate::store::{CancelCode, CancelReason, DynamoStore, Item, Page, Query, Store, StoreError, WriteError};
-pub use crate::table::{IntoAttribute, List, ListPage, NotAnItem, Row, Table, Write, to_item};
+pub use crate::table::{IntoAttribute, List, ListPage, NotAnItem, Rest, Row, Table, Write, to_item};
 #[doc(hidden)]
 pub use crate::table::{from_item, refuse_path};

@@ -1,7 +1,7 @@
 //! The names that most functions need: `use oncebox::prelude::*;`.
 
 pub use crate::Error;
-pub use crate::dynamodb::Table;
+pub use crate::dynamodb::{Rest, Table};
 pub use crate::effect::Reads;
 pub use crate::effect::error::{HandlerError, Permanent};
 #[cfg(feature = "consumer")]

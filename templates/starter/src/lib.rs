@@ -94,7 +94,7 @@ pub fn consumer(env: &Env) -> impl Function {
 }
 
 /// Returns the change of the account, which the consumer commits once for each event.
-/// Events can arrive late and in any order, so a handler must not rely on an earlier one.
+/// Events can arrive late and in any order, so one for a missing account is retried.
 async fn charge(order: Message<OrderPlaced>, accounts: Table) -> Result<Effects, HandlerError> {
     let account = accounts.item(&order.account_id);
     let debit = account.subtract("balance_cents", order.amount_cents);

@@ -62,12 +62,24 @@ fn an_order_that_is_delivered_twice_is_charged_once() {
     Given::new()
         .strict()
         .table("accounts", ["account_id"])
+        .put("accounts", json!({ "account_id": "a-1" }))
         .function(orders::consumer)
         .when(&order())
         .then_applied()
         .redelivered()
         .then_duplicate()
         .then_has("accounts", "a-1", json!({ "balance_cents": -450 }));
+}
+
+#[test]
+fn an_order_of_an_unknown_account_is_retried() {
+    Given::new()
+        .strict()
+        .table("accounts", ["account_id"])
+        .function(orders::consumer)
+        .when(&order())
+        .then_transient("does not exist")
+        .then_nothing_written();
 }
 
 #[test]

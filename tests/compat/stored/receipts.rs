@@ -181,14 +181,14 @@ async fn handle(event: Message<(String, String)>, reads: Reads) -> Result<Effect
             let price: Number = reads.get_item(&items, "price").await?.unwrap();
             let stock: Number = reads.get_item(&unchecked, "stock").await?.unwrap();
             let take = items.item("stock").subtract("n", 1).leaving_at_least(0);
-            done(json!([price.n, stock.n])).apply(items.item(id).set("cents", price.n)).apply(take)
+            done(json!([price.n, stock.n])).apply(items.item(id).set("cents", price.n).or_create()).apply(take)
         }
-        "Reprice" => done(json!(null)).apply(items.item(id).set("n", 400)),
+        "Reprice" => done(json!(null)).apply(items.item(id).set("n", 400).or_create()),
         _ => {
             let price: Value = reads.get_item(&unchecked, "price").await?.unwrap();
             let accounts = reads.all::<Account>(unchecked.list("ann").index("by_owner", ["owner"])).await?;
             let cents: u64 = accounts.iter().map(|account| account.cents).sum();
-            done(json!([price["n"], cents])).apply(items.item(id).set("cents", cents))
+            done(json!([price["n"], cents])).apply(items.item(id).set("cents", cents).or_create())
         }
     })
 }

@@ -105,7 +105,7 @@ async fn book(event: Message<Value>, reads: Reads, is_restored: bool) -> Result<
     let (bookings, id) = (Table::new("bookings", ["id"]), item_of(event.id()));
     let booking: Booking = reads.get_item(&bookings, id).await?.unwrap();
     let count = booking.count + step;
-    let write = bookings.item(id).set("count", count).set("time", event.now().to_string());
+    let write = bookings.item(id).set("count", count).set("time", event.now().to_string()).or_create();
     Ok(Effects::new().apply(write).emit(Booked { id: id.to_owned(), seats }))
 }
 

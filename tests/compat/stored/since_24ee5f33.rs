@@ -90,7 +90,8 @@ impl System {
 
     /// Returns a consumer that runs after a restore which has ended at `restored`. The event "changed" then emits nothing.
     fn consumer(&self, restored: Option<&str>) -> Consumer {
-        let count = |id: &str| Effects::new().apply(Table::new("bookings", ["id"]).item(id).add("count", 1));
+        let count =
+            |id: &str| Effects::new().apply(Table::new("bookings", ["id"]).item(id).add("count", 1).or_create());
         let is_restored = restored.is_some();
         let book = move |event: Message<Value>| async move {
             let (id, booked) = (event.id(), || Booked { id: event.id().to_owned() });

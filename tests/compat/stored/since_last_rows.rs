@@ -17,7 +17,7 @@ fn add(table: &str, name: &str) -> Transaction {
     let rows = Table::new(table, ["team", "name"]).guarded_by(&teams, "changes");
     Transaction::new()
         .apply(rows.insert(json!({"team": "red", "name": name})))
-        .apply(teams.item("red").add("changes", 1))
+        .apply(teams.item("red").add("changes", 1).or_create())
 }
 
 /// Returns the sort keys that the parent names, by their tables.

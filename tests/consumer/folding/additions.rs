@@ -56,11 +56,11 @@ fn accounts() -> Table {
 async fn book(event: Message<Moved>) -> Result<Effects, HandlerError> {
     let receipts = Table::new(if event.flaw == Some(Flaw::MissingTable) { "missing" } else { "receipts" }, ["id"]);
     let receipt = match event.flaw {
-        None | Some(Flaw::MissingTable) => receipts.put(json!({"id": event.name})),
+        None | Some(Flaw::MissingTable) => receipts.replace(json!({"id": event.name})),
         Some(Flaw::FalseCondition) => receipts.item(&event.name).set("seen", true).if_exists(),
         Some(Flaw::Invalid) => receipts.item("text").add("text", 1),
-        Some(Flaw::SharedReceipt) => receipts.put(json!({"id": "shared"})),
-        Some(Flaw::Large) => receipts.put(json!({"id": event.name, "text": "x".repeat(390_000)})),
+        Some(Flaw::SharedReceipt) => receipts.replace(json!({"id": "shared"})),
+        Some(Flaw::Large) => receipts.replace(json!({"id": event.name, "text": "x".repeat(390_000)})),
     };
     let change = accounts().item(&event.account).add("paid", &event.amount).leaving_at_least(0).if_exists();
     let refused = |reason: &str| OnConditionFailed::Permanent(reason.to_owned());

@@ -176,7 +176,7 @@ fn the_events_of_a_message_fold_in_their_order() {
             .get_item::<Value>(&log.unchecked(), "log")
             .await?
             .map_or(String::new(), |log| log["text"].as_str().unwrap().to_owned());
-        Ok::<_, HandlerError>(Effects::new().apply(log.item(id).set("text", before + &event.account)))
+        Ok::<_, HandlerError>(Effects::new().apply(log.item(id).set("text", before + &event.account).or_create()))
     };
     let scenario = given().consumer(|kit| builder(kit).decode(words()).on(append).build());
     let scenario = scenario.when(SqsMessage::body("a b c a d _ e f")).then_applied();
@@ -187,13 +187,13 @@ fn the_events_of_a_message_fold_in_their_order() {
 fn random_write(table: &Table, rng: &mut Rng) -> Write {
     let value = |rng: &mut Rng| rng.choice([json!(0), json!(1), json!(2), json!(null)]).unwrap();
     let mut write = match rng.u8(..8) {
-        0 => table.put(json!({"id": "a", "x": value(rng)})),
+        0 => table.replace(json!({"id": "a", "x": value(rng)})),
         1 => table.item("a").delete(),
         _ => ["x", "y"].into_iter().take(rng.usize(1..3)).fold(table.item("a"), |write, name| match rng.u8(..6) {
-            0 => write.set(name, value(rng)),
+            0 => write.set(name, value(rng)).or_create(),
             1 => write.remove(name),
-            2 | 3 => write.add(name, rng.i8(-2..3)),
-            _ => write.add(name, rng.i8(-2..3)).leaving_at_least(rng.i8(-1..2)),
+            2 | 3 => write.add(name, rng.i8(-2..3)).or_create(),
+            _ => write.add(name, rng.i8(-2..3)).leaving_at_least(rng.i8(-1..2)).or_create(),
         }),
     };
     while rng.u8(..4) == 0 {

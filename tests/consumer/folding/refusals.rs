@@ -82,7 +82,7 @@ async fn follow(steps: Message<Vec<Step>>, reads: Reads) -> Result<Effects, Hand
             ReadStock => read(&reads, "a").await.map(|_| effects)?,
             ReadBalance => read(&reads, "b").await.map(|_| effects)?,
             SetStock(count) => effects.apply(accounts().item("a").set("paid", count)),
-            PutStock(count) => effects.apply(accounts().folding().put(json!({"id": "a", "paid": count}))),
+            PutStock(count) => effects.apply(accounts().folding().replace(json!({"id": "a", "paid": count}))),
             Take(count) => effects.apply_or(take("a", count), Stale),
             TakeBalance => {
                 effects.apply_or(take("a", read(&reads, "b").await?), Stale).apply(accounts().item("b").set("paid", 0))
@@ -99,7 +99,7 @@ async fn follow(steps: Message<Vec<Step>>, reads: Reads) -> Result<Effects, Hand
             AddAndGrow => {
                 effects.apply_or(accounts().item("c").add("paid", 1).set("more", long_text()).if_exists(), Stale)
             }
-            ReplaceTextWithNumber => effects.apply(accounts().folding().put(json!({"id": "c", "text": 0}))),
+            ReplaceTextWithNumber => effects.apply(accounts().folding().replace(json!({"id": "c", "text": 0}))),
             RemindInHours(hours) => {
                 effects.schedule("idle", Duration::from_hours(hours), Payment { account: "a".to_owned(), handler: Pay })
             }

@@ -219,7 +219,7 @@ impl Way {
                         return Ok::<_, HandlerError>(Effects::new());
                     }
                     let seat = json!({"show": "show", "seat": event.account, "hall": "hall"});
-                    Ok(Effects::new().apply(accounts().item("a").add("paid", 1)).apply(seats().put(seat)))
+                    Ok(Effects::new().apply(accounts().item("a").add("paid", 1)).apply(seats().replace(seat)))
                 }
             };
             builder(kit).decode(words()).on(book).build()

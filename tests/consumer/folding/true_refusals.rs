@@ -66,7 +66,7 @@ impl Bank {
 }
 
 fn account(id: char) -> Write {
-    Table::new("accounts", ["id"]).item(id)
+    Table::new("accounts", ["id"]).item(id).or_create()
 }
 
 fn debit(id: char, cents: i64) -> Effects {

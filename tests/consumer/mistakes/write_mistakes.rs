@@ -62,14 +62,14 @@ fn of_effects<F: Future<Output = Result<Effects, HandlerError>> + Send + 'static
     mistakes
 }
 
-/// Reads the account, and puts only its key.
-async fn tombstone(reads: Reads) -> Result<Write, HandlerError> {
-    Ok(accounts().put(json!({"id": read::<Account>(&reads).await?.id})))
+/// Reads the account, and puts only its key with the SDK.
+async fn tombstone(reads: Reads) -> Result<Effects, HandlerError> {
+    Ok(Effects::new().write(sdk_put("accounts", &json!({"id": read::<Account>(&reads).await?.id}))))
 }
 
-/// Reads the account as a `Value`, and puts it as another type.
-async fn put_as_map(reads: Reads) -> Result<Write, HandlerError> {
-    Ok(accounts().put(read::<Value>(&reads).await?.as_object().unwrap()))
+/// Reads the account as a `Value`, and puts it with the SDK.
+async fn put_with_sdk(reads: Reads) -> Result<Effects, HandlerError> {
+    Ok(Effects::new().write(sdk_put("accounts", &read::<Value>(&reads).await?)))
 }
 
 /// Returns what is reported for a write, which must be the same in a consumer and in a producer.
@@ -142,16 +142,15 @@ fn a_round_trip_that_changes_a_type_is_stopped() {
         let given = || with("other", value.clone());
         let put = async |reads| Ok(accounts().put(read::<Value>(&reads).await?));
         assert_eq!(of_write(given, put), NONE);
-        let sdk = async |reads| Ok(Effects::new().write(sdk_put("accounts", &read::<Value>(&reads).await?)));
         let set = async |reads| Ok(accounts().item("a").set("other", &read::<Value>(&reads).await?["other"]));
-        for reported in [of_write(given, put_as_map), of_effects(given(), sdk), of_write(given, set)] {
+        for reported in [of_effects(given(), put_with_sdk), of_write(given, set)] {
             assert_eq!(reported, ["put-changes-type"], "{value:?}");
         }
         let update = async |reads| read::<Value>(&reads).await.map(|_| accounts().item("a").set("paid", 1));
         assert_eq!(of_write(given, update), NONE);
     }
     let as_text = async |reads| read::<Account>(&reads).await.map(|_| accounts().put(json!({"id": "a", "paid": "0"})));
-    assert_eq!(of_write(given, as_text), ["put-changes-type"]);
+    assert_eq!(of_write(given, as_text), ["unguarded-put"]);
 
     #[derive(Serialize, Deserialize)]
     struct Tagged {
@@ -175,18 +174,18 @@ fn rounding_is_not_stopped_for_the_noise_of_floats_or_for_a_field_that_is_a_floa
         rate: f64,
     }
     for sum in ["1003.3000000000000003", "300.00000000000004001", "-1000.7999999999999999"] {
-        assert_eq!(of_write(|| with("rate", number(sum)), put_as_map), NONE, "{sum}");
+        assert_eq!(of_effects(with("rate", number(sum)), put_with_sdk), NONE, "{sum}");
     }
-    let put = async |reads| Ok(accounts().put(json!(read::<Rated>(&reads).await?)));
-    assert_eq!(of_write(|| with("rate", number("1.123456789012345678")), put), NONE);
+    let put = async |reads| Ok(Effects::new().write(sdk_put("accounts", &read::<Rated>(&reads).await?)));
+    assert_eq!(of_effects(with("rate", number("1.123456789012345678")), put), NONE);
 }
 
 #[test]
 fn a_report_has_no_name_that_is_data() {
     let (logs, _guard) = oncebox_tests::Capture::start("warn");
     let given = || with("ann@example.com", AttributeValue::Ss(vec!["x".to_owned()]));
-    assert_eq!(of_write(given, put_as_map), ["put-changes-type"]);
-    assert_eq!(of_write(given, tombstone), ["put-erases-attribute"]);
+    assert_eq!(of_effects(given(), put_with_sdk), ["put-changes-type"]);
+    assert_eq!(of_effects(given(), tombstone), ["put-erases-attribute"]);
     assert!(logs.text().contains("a set as a list") && !logs.text().contains("ann@"), "{}", logs.text());
 }
 
@@ -206,7 +205,7 @@ fn a_report_names_an_attribute_only_if_it_looks_like_a_field() {
         assert_eq!(of_write(|| with(name, text("1")), newest), ["number-compared-as-text"]);
         let path = move |_| async move { Ok(accounts().item("a").set(&format!("{name}[1]"), 1)) };
         assert_eq!(of_write(given, path), ["path-taken-as-name"]);
-        assert_eq!(of_write(|| with(name, AttributeValue::B(vec![1].into())), put_as_map), ["put-changes-type"]);
+        assert_eq!(of_effects(with(name, AttributeValue::B(vec![1].into())), put_with_sdk), ["put-changes-type"]);
         assert_eq!(of_late_upsert(name), ["upsert-attributes-differ"]);
         let losing = with(name, number(0)).consumer(|kit| {
             let memory = kit.memory().clone();
@@ -235,7 +234,7 @@ fn a_report_names_the_attributes_that_a_put_erases() {
         let (logs, _guard) = oncebox_tests::Capture::start("warn");
         let mut stored = json!({"id": "a", "paid": 0, "tier": "x", "coupon": "x"});
         (0..addresses).for_each(|number| stored[format!("ann@{number}.test")] = json!("x"));
-        of_write(|| given().put("accounts", &stored), tombstone);
+        of_effects(given().put("accounts", &stored), tombstone);
         let logs = logs.text().replace('\\', "");
         assert!(logs.contains(r#"erases "coupon", "tier""#) && logs.contains(end) && !logs.contains("ann@"), "{logs}");
     }
@@ -257,17 +256,16 @@ fn a_whole_put_of_a_struct_with_a_tag_is_stopped_unless_it_drops_the_attribute_o
     assert_eq!(of_effects(stored("obsolete"), put), NONE);
     let replace =
         async |reads| read::<Tagged>(&reads).await.map(|_| accounts().put(json!({"id": "a", "type": "Closed"})));
-    assert_eq!(of_write(|| stored("index_key"), replace), ["put-erases-attribute"]);
+    assert_eq!(of_write(|| stored("index_key"), replace), ["unguarded-put"]);
 }
 
 #[test]
-fn a_put_of_another_type_is_stopped_if_it_erases_attributes() {
-    let put = tombstone;
-    assert_eq!(of_write(|| with("event_date", text("x")), put), ["put-erases-attribute"]);
-    assert_eq!(of_write(|| with("index_key", AttributeValue::Null(true)), put), NONE);
-    assert_eq!(of_write(|| with("applied_by_payments_2027_01", number(1)), put), NONE);
+fn a_put_of_the_sdk_is_stopped_if_it_erases_attributes_and_one_of_another_type_always() {
+    assert_eq!(of_effects(with("event_date", text("x")), tombstone), ["put-erases-attribute"]);
+    assert_eq!(of_effects(with("index_key", AttributeValue::Null(true)), tombstone), NONE);
+    assert_eq!(of_effects(with("applied_by_payments_2027_01", number(1)), tombstone), NONE);
     let replace = async |reads| read::<Account>(&reads).await.map(|_| accounts().put(json!({"id": "a", "new": 1})));
-    assert_eq!(of_write(|| with("index_key", text("x")), replace), ["put-erases-attribute"]);
+    assert_eq!(of_write(given, replace), ["unguarded-put"]);
 }
 
 fn wide() -> Given {
@@ -316,6 +314,7 @@ fn a_put_after_a_call_of_what_was_read_before_it_is_stopped() {
         PutsWithSdk,
         PutsAfterReadOfHandler,
         PutsWithCondition,
+        ReplacesWithCondition,
         ReadsAndPuts,
         ReadsLessAndPuts,
         ReadsVersionAndPuts,
@@ -333,6 +332,7 @@ fn a_put_after_a_call_of_what_was_read_before_it_is_stopped() {
                         Then::PutsWithSdk => return Ok(Effects::new().write(sdk_put("accounts", &account))),
                         Then::PutsAfterReadOfHandler => accounts().put(read::<Account>(&earlier).await?),
                         Then::PutsWithCondition => accounts().put(&account).if_eq("paid", account.paid),
+                        Then::ReplacesWithCondition => accounts().replace(&account).if_eq("paid", account.paid),
                         Then::ReadsAndPuts => accounts().put(read::<Account>(&reads).await?),
                         Then::ReadsLessAndPuts => {
                             assert_eq!(read::<Status>(&reads).await?.closed, None);
@@ -353,10 +353,14 @@ fn a_put_after_a_call_of_what_was_read_before_it_is_stopped() {
         scenario.then_verdicts([if mistakes.is_empty() { "applied" } else { "transient" }]);
         mistakes
     };
-    for then in [Then::Puts, Then::PutsWithSdk, Then::PutsAfterReadOfHandler, Then::ReadsLessAndPuts] {
+    let with_version = [Then::PutsWithCondition, Then::ReadsVersionAndPuts];
+    for then in [Then::Puts, Then::PutsWithSdk, Then::PutsAfterReadOfHandler, Then::ReadsLessAndPuts]
+        .into_iter()
+        .chain(with_version)
+    {
         assert_eq!(reported(then), ["unguarded-put"]);
     }
-    for then in [Then::PutsWithCondition, Then::ReadsAndPuts, Then::ReadsVersionAndPuts, Then::Updates] {
+    for then in [Then::ReplacesWithCondition, Then::ReadsAndPuts, Then::Updates] {
         assert_eq!(reported(then), NONE);
     }
 }
@@ -385,7 +389,7 @@ fn a_put_of_an_item_from_an_index_is_stopped() {
         Ok(accounts().put(read::<Account>(&reads).await?))
     };
     assert_eq!(of_write(given, again), NONE);
-    let other = async |reads| Ok(accounts().put(Account { id: "new".to_owned(), ..find(&reads).await? }));
+    let other = async |reads| Ok(accounts().insert(Account { id: "new".to_owned(), ..find(&reads).await? }));
     assert_eq!(of_write(given, other), NONE);
 }
 
@@ -401,15 +405,17 @@ fn a_put_of_what_the_outbox_has_read_is_stopped_within_one_invocation() {
     assert_eq!(put.kit().mistakes(), ["unguarded-put"]);
 
     let conditional = async |outbox: &Outbox| {
-        commit(outbox, accounts().put(read_outside(outbox).await).if_eq("paid", 0)).await;
+        commit(outbox, accounts().replace(read_outside(outbox).await).if_eq("paid", 0)).await;
     };
     assert_eq!(producer().when_called(conditional).kit().mistakes(), NONE);
     let create = async |outbox: &Outbox| {
         assert!(outbox.get_item::<Account>(&accounts(), "new").await.unwrap().is_none());
-        commit(outbox, accounts().put(json!({"id": "new"}))).await;
+        commit(outbox, accounts().insert(json!({"id": "new"}))).await;
     };
     assert_eq!(producer().when_called(create).kit().mistakes(), NONE);
-    let replace = async |outbox: &Outbox| commit(outbox, accounts().put(json!({"id": "a"}))).await;
+    let replace = async |outbox: &Outbox| {
+        drop(outbox.commit(Transaction::new().write(sdk_put("accounts", &json!({"id": "a"})))).await)
+    };
     assert_eq!(producer().when_called(read_outside).when_called(replace).kit().mistakes(), NONE);
 }
 
@@ -439,7 +445,7 @@ async fn read_or_put(event: Message<Payment>, reads: Reads) -> Result<Effects, H
         return Ok(Effects::new());
     }
     tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-    Ok(Effects::new().apply(accounts().put(json!({"id": "a"}))))
+    Ok(Effects::new().write(sdk_put("accounts", &json!({"id": "a"}))))
 }
 
 #[test]
@@ -458,7 +464,7 @@ fn keeping_the_newest_value_of_an_attribute_that_is_missing_is_stopped() {
         newest(accounts(), "new"),
         newest(accounts().folding(), "new"),
         newest(accounts(), "new").if_ne("status", "closed"),
-        accounts().put(json!({"id": "new", "v": 2})).if_lt("v", 2),
+        accounts().replace(json!({"id": "new", "v": 2})).if_lt("v", 2),
     ] {
         let with = |policy: OnConditionFailed| {
             let write = write.clone();

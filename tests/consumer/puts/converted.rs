@@ -158,6 +158,11 @@ fn gets_50_cents<T: Wallet>(mut before: Value, mut after: Value) {
     (before["id"], after["id"]) = (json!("a"), json!("a"));
     assert_eq!(run(&stored(before.clone()), deposit::<T>), Ok(stored(after.clone())));
     assert_eq!(run(&nested(before.clone()), deposit_nested::<T>), Ok(nested(after.clone())));
+    let in_list = |mut row: With<Vec<T>>| {
+        row.field.iter_mut().skip(1).for_each(|wallet| *wallet.cents() += 50);
+        items().put(row)
+    };
+    assert_eq!(run(&nested(json!([before, before, before])), in_list), Ok(nested(json!([before, after, after]))));
 }
 
 #[test]

@@ -12,7 +12,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use super::{Counter, ERASES, With, consumer, count_with, counted, given, items, nested, run, step, stored, with};
+use super::{
+    Counter, ERASES, UNGUARDED, With, consumer, count_with, counted, given, items, nested, run, step, stored, with,
+};
 
 #[track_caller]
 fn keeps<T: Serialize + DeserializeOwned + 'static>(field: Value) {
@@ -209,7 +211,7 @@ fn a_changed_member_with_a_field_that_its_type_lacks_is_stopped_and_both_remedie
     struct WithRest {
         sku: String,
         #[serde(flatten)]
-        rest: BTreeMap<String, Value>,
+        rest: Rest,
     }
     let lines = |sku: &str| nested(json!([{"sku": sku, "gift": 1}, {"sku": "b", "at": "2027-01-10T09:30:00.000Z"}]));
     let rename = |row| change_lines::<Line>(row, |lines| lines[0].sku = "c".into());
@@ -269,7 +271,7 @@ fn a_variant_that_would_take_a_field_of_the_stored_one_is_stopped_and_both_remed
 }
 
 #[test]
-fn a_wider_struct_after_a_narrow_read_is_stopped_if_neither_has_an_attribute() {
+fn a_wider_struct_after_a_narrow_read_is_stopped() {
     #[derive(Deserialize)]
     struct Version {
         n: i64,
@@ -286,8 +288,7 @@ fn a_wider_struct_after_a_narrow_read_is_stopped_if_neither_has_an_attribute() {
     }
     let (with_stock, without) = (stored(json!({"id": "a", "n": 0, "field": "tea", "stock": 7})), with(text("tea")));
     let put = |old: Version| items().put(product(old.n, Some("tea")));
-    assert_eq!((run(&with_stock, put), run(&without, put)), (Err(ERASES), counted(&without)));
-    assert_eq!(run(&without, |old: Version| items().put(product(old.n, None))), Ok(stored(json!({"id": "a", "n": 1}))));
+    assert_eq!((run(&with_stock, put), run(&without, put)), (Err(UNGUARDED), Err(UNGUARDED)));
 
     assert_eq!(run(&with_stock, |old: Product| items().put(product(old.n, Some("tea")))), counted(&with_stock));
     assert_eq!(run(&with_stock, |old: Version| items().replace(product(old.n, Some("tea")))), counted(&without));
@@ -438,8 +439,71 @@ fn a_new_member_inherits_no_value_that_its_type_hides() {
         |row| change_lines::<User>(row, |users| (users[0].name, users[0].mail) = ("bob".into(), "b".into()));
     for hidden in [json!({"credits": 70}), json!({"token": "of ann"})] {
         assert_eq!(run(&user("ann", "a", &hidden), changes_two), Err(ERASES));
-        assert_eq!(run(&user("ann", "a", &hidden), renames), Ok(user("bob", "a", &hidden)));
+        assert_eq!(run(&user("ann", "a", &hidden), renames), Err(ERASES));
     }
     let newer = json!({"role": "Auditor"});
     assert_eq!(run(&user("ann", "a", &newer), changes_two), Ok(user("bob", "b", &newer)));
+}
+
+#[derive(Serialize, Deserialize)]
+struct Task {
+    title: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    done_by: Option<String>,
+}
+
+#[test]
+fn a_member_that_leaves_its_list_loses_no_field_on_its_way_to_a_place_of_its_type() {
+    #[derive(Serialize, Deserialize)]
+    struct Entry {
+        text: String,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Board {
+        open: Vec<Task>,
+        done: Vec<Task>,
+        current: Option<Task>,
+        log: Vec<Entry>,
+    }
+    macro_rules! change {
+        ($current:tt, |$board:ident, $task:ident| $change:expr) => {{
+            let board = json!({"open": [{"title": "paint", "room": "hall"}], "done": [], "current": $current, "log": []});
+            run(&nested(board), |mut row: With<Board>| {
+                let ($task, $board) = (row.field.open.remove(0), &mut row.field);
+                $change;
+                items().put(row)
+            })
+        }};
+    }
+    fn by_kim(task: Task) -> Task {
+        Task { done_by: Some("kim".into()), ..task }
+    }
+    assert_eq!(change!(null, |board, task| board.done.push(by_kim(task))), Err(ERASES));
+    assert_eq!(change!(null, |board, task| board.current = Some(by_kim(task))), Err(ERASES));
+    assert_eq!(change!({"title": "sweep"}, |board, task| board.current = Some(task)), Err(ERASES));
+
+    let logged = json!({"open": [], "done": [], "current": null, "log": [{"text": "paint"}]});
+    assert_eq!(change!(null, |board, task| board.log.push(Entry { text: task.title })), Ok(nested(logged)));
+}
+
+#[test]
+fn the_removal_of_one_of_two_neighbours_that_read_as_equal_is_stopped_if_they_differ() {
+    let tasks = |rooms: &[&str]| nested(rooms.iter().map(|room| json!({"title": "paint", "room": room})).collect());
+    let remove_first = |row| change_lines::<Task>(row, |tasks| drop(tasks.remove(0)));
+    assert_eq!(run(&tasks(&["hall", "attic"]), remove_first), Err(ERASES));
+    assert_eq!(run(&tasks(&["hall", "attic", "attic"]), remove_first), Err(ERASES));
+    assert_eq!(run(&tasks(&["hall", "hall"]), remove_first), Ok(tasks(&["hall"])));
+}
+
+#[test]
+fn a_boolean_that_is_stored_as_a_number_is_read_compared_and_kept_so() {
+    let [off, on] = [0, 1].map(|flag| with(number(flag)));
+    let flip = |row: With<bool>| items().put(With { field: !row.field, ..row });
+    assert_eq!((run(&on, flip), run(&off, flip)), (Ok(off.clone()), Ok(on.clone())));
+    assert_eq!(run(&on, count_with::<bool>), counted(&on));
+
+    let unless_set = |_: Counter| items().item("a").add("n", 1).if_ne("field", true);
+    assert_eq!((run(&on, unless_set), run(&off, unless_set)), (Ok(on.clone()), counted(&off)));
+    let if_set = |_: Counter| items().item("a").add("n", 1).if_eq("field", true);
+    assert_eq!((run(&on, if_set), run(&off, if_set)), (counted(&on), Ok(off)));
 }

@@ -3,10 +3,13 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use oncebox::dynamodb::Write;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
+use super::converted::{Numbered, Wallet};
 use super::{With, items, nested, run};
 
 thread_local! {
@@ -103,4 +106,66 @@ fn changing_and_moving_each_member_of_a_list() {
         let after = (0..side * side).rev().map(|cents| json!({"cents": cents})).collect();
         assert_eq!(run(&nested(before), write), Ok(nested(after)));
     });
+}
+
+/// Counts the parses of its item, also those that fail.
+#[derive(Serialize)]
+#[serde(transparent)]
+struct Counted<T>(T);
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Counted<T> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        PARSES.set(PARSES.get() + 1);
+        T::deserialize(from).map(Self)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Lists<T> {
+    lines: Vec<T>,
+    saved: Vec<T>,
+}
+
+#[track_caller]
+fn assert_constant<T: Serialize + DeserializeOwned + 'static>(
+    before: fn(usize) -> Value,
+    write: fn(Counted<With<Lists<T>>>) -> Write,
+    after: fn(usize) -> Value,
+) {
+    let [small, large] = [30, 300].map(|count| {
+        let list = |line: fn(usize) -> Value| (0..count).map(line).collect::<Value>();
+        let [before, after] = [before, after].map(|line| nested(json!({"lines": list(line), "saved": list(before)})));
+        PARSES.set(0);
+        assert_eq!(run(&before, write), Ok(after));
+        PARSES.get()
+    });
+    assert_eq!(small, large);
+}
+
+#[test]
+fn a_put_parses_its_item_equally_often_with_ten_times_the_lines() {
+    #[derive(Serialize, Deserialize)]
+    struct Line {
+        at: Timestamp,
+        quantity: usize,
+        cents: usize,
+    }
+    fn line(n: usize, more: usize) -> Value {
+        json!({"at": format!("2027-01-10T09:{:02}:{:02}.000Z", n / 60, n % 60), "quantity": n + more, "cents": more})
+    }
+    let change_two = |mut row: Counted<With<Lists<Line>>>| {
+        row.0.field.lines.iter_mut().for_each(|line| (line.quantity, line.cents) = (line.quantity + 1000, 1000));
+        items().put(row)
+    };
+    assert_constant(|n| line(n, 0), change_two, |n| line(n, 1000));
+
+    let deposit = |mut row: Counted<With<Lists<Numbered>>>| {
+        row.0.field.lines.iter_mut().for_each(|wallet| *wallet.cents() += 50);
+        items().put(row)
+    };
+    assert_constant(
+        |n| json!({"id": n.to_string(), "v": 1, "amount": n}),
+        deposit,
+        |n| json!({"id": n.to_string(), "v": 2, "amount": n * 100 + 50}),
+    );
 }

@@ -43,7 +43,7 @@ fn run<T: DeserializeOwned + 'static>(
     let scenario = given.function(|env| env.consumer("orders", ()).on_type("Step", handle)).when(step());
     let rows = scenario.kit().memory().items("orders");
     let rows: Vec<Value> = rows.into_iter().map(|row| serde_dynamo::from_item(row).unwrap()).collect();
-    let [mistake] = scenario.kit().mistakes()[..] else { return Ok(rows) };
+    let [mistake, ..] = scenario.kit().mistakes()[..] else { return Ok(rows) };
     assert_eq!(rows, Vec::from_iter(times.iter().map(|at| order(at, "open"))));
     Err(mistake)
 }

@@ -1,4 +1,5 @@
-//! For an item of any writer, a put changes what the code has changed, and no other stored value.
+//! For an item of any writer, a put changes what the code has changed, and no other stored value. It then reads back as a
+//! replacement would.
 //!
 //! A seed draws a tree of [`Node`]s, the stored form of each field, and up to two changes. Each change is applied to the value in
 //! Rust, and by hand to a copy of the stored item. `CASES=100000` draws more cases.
@@ -10,17 +11,18 @@ use aws_sdk_dynamodb::types::AttributeValue::{self, L, M};
 use bigdecimal::BigDecimal;
 use fastrand::Rng;
 use jiff::Timestamp;
-use oncebox::dynamodb::{Item, to_item};
+use oncebox::dynamodb::{Item, from_item, to_item};
 use oncebox::prelude::*;
-use oncebox_testing::text;
-use serde::{Deserialize, Serialize};
+use oncebox_testing::{number, text};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value, json};
 
 use self::Writer::{Foreign, Newer, Older, Same};
+use super::converted::{Numbered, Renamed, Tagged, Wallet};
 use super::{ERASES, attribute, given, items};
 
 #[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, remote = "Self")]
 struct Node {
     id: String,
     child: Option<Box<Node>>,
@@ -64,6 +66,31 @@ struct Node {
     double: f64,
     time: Option<Timestamp>,
     any: Value,
+
+    /// Version 1 has its `amount` in euros.
+    version: u8,
+    amount: u64,
+    numbered: Option<Numbered>,
+    renamed_euros: Option<Renamed>,
+    tagged: Option<Tagged>,
+    wallets: Vec<Renamed>,
+}
+
+impl Serialize for Node {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, to)
+    }
+}
+
+impl<'de> Deserialize<'de> for Node {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let node = Self::deserialize(from)?;
+        Ok(if node.version == 1 { Self { version: 0, amount: node.amount * 100, ..node } } else { node })
+    }
+}
+
+fn deposit<T: Wallet + Default>(wallet: &mut Option<T>) {
+    *wallet.get_or_insert_default().cents() += 50;
 }
 
 #[derive(Default, Clone, Serialize, Deserialize)]
@@ -261,6 +288,21 @@ static FIELDS: LazyLock<Vec<Field>> = LazyLock::new(|| {
             Same: {"code": 4109} => {"code": "04109"},
             Foreign: {"set": {"SS": ["a"]}, "n": {"N": "1.00000000000000000001"}}
                 => {"set": {"SS": ["a"]}, "n": {"N": "1.00000000000000000001"}, "code": "04109"}),
+        field!("amount", |node| node.amount += 50, Same: 500 => 550, Older: 5 => 550),
+        field!("numbered", |node| deposit(&mut node.numbered),
+            Same: {"id": "w", "v": 2, "amount": 5} => {"id": "w", "v": 2, "amount": 55},
+            Older: {"id": "w", "v": 1, "amount": 5} => {"id": "w", "v": 2, "amount": 550},
+            Newer: {"id": "w", "v": 1, "amount": 5, "newer": 1} => {"id": "w", "v": 2, "amount": 550, "newer": 1}),
+        field!("renamed_euros", |node| deposit(&mut node.renamed_euros),
+            Same: {"id": "w", "cents": 5} => {"id": "w", "cents": 55},
+            Older: {"id": "w", "euros": 5} => {"id": "w", "cents": 550},
+            Foreign: {"id": "w", "euros": 0} => {"id": "w", "cents": 50}),
+        field!("tagged", |node| deposit(&mut node.tagged),
+            Same: {"id": "w", "v": "V2", "amount": 5} => {"id": "w", "v": "V2", "amount": 55},
+            Older: {"id": "w", "v": "V1", "amount": 5} => {"id": "w", "v": "V2", "amount": 550}),
+        field!("wallets", |node| node.wallets.iter_mut().skip(1).for_each(|wallet| *wallet.cents() += 50),
+            Same: [{"id": "v", "cents": 1}, {"id": "w", "cents": 5}] => [{"id": "v", "cents": 1}, {"id": "w", "cents": 55}],
+            Older: [{"id": "v", "euros": 1}, {"id": "w", "euros": 5}] => [{"id": "v", "euros": 1}, {"id": "w", "cents": 550}]),
     ]
 });
 
@@ -300,6 +342,7 @@ impl Draw {
                 item.insert(name.to_owned(), attribute(stored));
             }
         }
+        item.extend((self.writer == Older && item.contains_key("amount")).then(|| ("version".to_owned(), number(1))));
         item.extend((self.writer == Newer && self.random.bool()).then(|| ("newer".to_owned(), text("kept"))));
         match self.random.u8(..4) {
             _ if depth == 2 => None,
@@ -335,7 +378,7 @@ impl Draw {
                 _ => Step::Entry(["x", "y"][at].to_owned()),
             };
             node = members(node, name).swap_remove(at);
-            *may_stop |= name == "list" && (has_unknown(node) || has_two && has_hidden(node));
+            *may_stop |= name == "list" && (has_unknown(node) || has_hidden(node));
             path.push(step);
         }
         let count = members(node, "list").len();
@@ -360,7 +403,8 @@ impl Draw {
             // Beside another change of its list, that can be a replacement.
             Change::Remove(at) => {
                 let M(member) = list.remove(at) else { panic!("no node") };
-                *may_stop |= has_two && (has_unknown(&member) || has_hidden(&member));
+                *may_stop |= has_two
+                    && (has_unknown(&member) || has_hidden(&member) || format!("{member:?}").contains("Paused"));
                 // The list was missing, and the two changes cancel each other out.
                 if list.is_empty() && member["id"] == text("new") {
                     node.remove("list");
@@ -378,7 +422,7 @@ impl Draw {
 
 fn members<'a>(node: &'a mut Item, name: &str) -> Vec<&'a mut Item> {
     let values = match (name, node.get_mut(name)) {
-        ("child", Some(child)) => vec![child],
+        ("child", Some(child)) if child.is_m() => vec![child],
         (_, Some(L(list))) => list.iter_mut().collect(),
         (_, Some(M(map))) => BTreeMap::from_iter(map.iter_mut()).into_values().collect(),
         _ => Vec::new(),
@@ -408,6 +452,9 @@ fn change_field(field: &Field, node: &mut Item) -> bool {
         node.extend(after.map(|after| (field.name.to_owned(), after)));
         return true;
     };
+    if field.name == "amount" {
+        node.remove("version");
+    }
     let (.., after) = field.forms.iter().find(|(_, stored, _)| attribute(stored) == before).unwrap();
     node.extend((after != GONE).then(|| (field.name.to_owned(), attribute(after))));
     after != STOP
@@ -417,6 +464,30 @@ fn rename_alias(node: &mut Item) {
     if let Some(status) = node.remove("state") {
         node.insert("status".to_owned(), status);
     }
+}
+
+/// The node around an upgraded value can be upgraded too.
+fn upgrade(node: &mut Item) {
+    if node.get("version") == Some(&number(1)) {
+        let cents = node["amount"].as_n().unwrap().parse::<u64>().unwrap() * 100;
+        node.extend([("version".to_owned(), number(0)), ("amount".to_owned(), number(cents))]);
+    }
+}
+
+/// Returns what the code would see in an item, without what DynamoDB does not store: the order of a set, and a number's last zeros.
+fn reading(item: &Item) -> Item {
+    fn in_order(node: &mut Item) {
+        node.iter_mut().for_each(|(name, value)| sort(value, name == "hashed" || name == "decimals"));
+        if let Some(AttributeValue::S(decimal)) =
+            node.get_mut("decimal").filter(|decimal| decimal.as_s().is_ok_and(|text| text.contains('.')))
+        {
+            decimal.truncate(decimal.trim_end_matches('0').len());
+        }
+        ["child", "list", "map"].into_iter().for_each(|name| members(node, name).into_iter().for_each(in_order));
+    }
+    let mut node = to_item(&from_item::<Node>(item).unwrap()).unwrap();
+    in_order(&mut node);
+    node
 }
 
 fn apply(root: &mut Node, (path, change): &(Vec<Step>, Change)) {
@@ -434,21 +505,23 @@ fn apply(root: &mut Node, (path, change): &(Vec<Step>, Change)) {
     }
 }
 
-/// Removes what the law allows to differ: the order of a set, the name of an alias, and defaults that were missing.
+/// Removes what the law allows to differ: the order of a set, the name of an alias, the version of a node, and defaults that were missing.
 fn normalise(found: &mut Item, expected: &mut Item) {
     let is_new = expected.get("id") == Some(&text("new"));
     // A member that replaces another can get its kinds and its missing fields, but none of its data.
     if is_new && !has_unknown(found) && !has_hidden(found) {
-        let read: Node = oncebox::dynamodb::from_item(found).unwrap();
+        let read: Node = from_item(found).unwrap();
         let read = to_item(&read).unwrap();
         found.retain(|name, _| expected.contains_key(name) || read.get(name) != DEFAULTS.get(name));
     }
     for node in [&mut *found, &mut *expected] {
         rename_alias(node);
+        upgrade(node);
         node.iter_mut().for_each(|(name, value)| sort(value, name == "hashed"));
     }
     let is_default =
         |name: &String, value: &AttributeValue| DEFAULTS.get(name) == Some(value) && (is_new || !value.is_null());
+    expected.retain(|name, value| name != "version" || !is_default(name, value));
     found.retain(|name, value| expected.contains_key(name) || !is_default(name, value));
     for name in ["child", "list", "map"] {
         members(found, name)
@@ -485,6 +558,12 @@ fn run(seed: u64) -> Result<bool, String> {
     let is_stopped = may_stop && mistakes == [ERASES];
     if is_stopped {
         expected = before.clone();
+    } else if mistakes.is_empty() {
+        let mut node: Node = from_item(&before).unwrap();
+        changes.iter().for_each(|change| apply(&mut node, change));
+        if reading(&found) != reading(&to_item(&node).unwrap()) {
+            return Err(format!("seed {seed}, {writer:?}, {changes:?} does not read back: {found:?}"));
+        }
     }
     normalise(&mut found, &mut expected);
     let differing =

@@ -5,6 +5,7 @@ mod foreign;
 mod growth;
 mod keys;
 mod law;
+mod rest;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 const ERASES: &str = "put-erases-attribute";
+const UNGUARDED: &str = "unguarded-put";
 
 #[derive(Serialize, Deserialize)]
 struct Counter {
@@ -285,15 +287,35 @@ fn the_puts_of_a_batch_fold_into_one_update() {
 }
 
 #[test]
+fn a_put_without_a_read_is_stopped_whatever_the_table_has_and_each_remedy_works() {
+    fn counter() -> Counter {
+        Counter { id: "a".into(), n: 1 }
+    }
+    let blind = |before: &Item, write: fn() -> Write| {
+        let handle = move |_: Message<Value>| async move { Ok::<_, HandlerError>(Effects::new().apply(write())) };
+        let scenario = given(before).function(|env| env.consumer("counters", ()).on_type("Step", handle)).when(step());
+        (scenario.kit().memory().item("items", ["a"]), scenario.kit().mistakes())
+    };
+    let (full, other, new) = (with(text("x")), stored(json!({"id": "b"})), to_item(&counter()).ok());
+    assert_eq!(blind(&full, || items().put(counter())), (Some(full.clone()), vec![UNGUARDED]));
+    assert_eq!(blind(&other, || items().put(counter())), (None, vec![UNGUARDED]));
+    assert_eq!(blind(&full, || items().put(counter()).if_eq("n", 0)), (Some(full.clone()), vec![UNGUARDED]));
+
+    assert_eq!(blind(&other, || items().put(counter()).if_absent()), (new.clone(), vec![]));
+    assert_eq!(blind(&other, || items().insert(counter())), (new.clone(), vec![]));
+    assert_eq!(blind(&full, || items().replace(counter())), (new, vec![]));
+}
+
+#[test]
 fn a_tombstone_must_say_that_it_replaces_the_item() {
     #[derive(Serialize, Deserialize)]
     struct Tombstone {
         id: String,
     }
     let (before, gone) = (with(text("x")), item([("id", text("a"))]));
-    assert_eq!(run(&before, |Counter { id, .. }| items().put(Tombstone { id })), Err(ERASES));
-    assert_eq!(run(&before, |Counter { id, .. }| items().replace(Tombstone { id })), Ok(gone.clone()));
-    assert_eq!(run(&before, |With::<String> { id, .. }| items().put(Tombstone { id })), Ok(gone));
+    assert_eq!(run(&before, |Counter { id, .. }| items().put(Tombstone { id })), Err(UNGUARDED));
+    assert_eq!(run(&before, |Counter { id, .. }| items().replace(Tombstone { id })), Ok(gone));
+    assert_eq!(run(&before, |With::<String> { id, .. }| items().put(Tombstone { id })), Err(UNGUARDED));
 
     consumer(given(&before), items(), |counter: Counter| items().replace(counter))
         .before_commit(|memory| memory.put_value("items", json!({"id": "a", "n": 5, "field": "x"})))
@@ -399,7 +421,7 @@ fn a_nested_field_that_the_code_has_seen_can_be_removed() {
     assert_eq!(run(&before, |_: Counter| items().item("a").set("field", moved())), after);
 
     let clear = |row: With<BTreeMap<String, Option<u32>>>| {
-        items().put(With { field: BTreeMap::<u8, u8>::new(), id: row.id, n: 0 })
+        items().put(With { field: BTreeMap::<String, Option<u32>>::new(), ..row })
     };
     for value in [number(1), Null(true)] {
         let entries = with(M((0..5000).map(|key| (key.to_string(), value.clone())).collect()));
@@ -441,7 +463,7 @@ fn a_flattened_struct_keeps_the_attributes_that_it_lacks() {
     }
     let (before, without) = (with(text("x")), stored(json!({"id": "a", "n": 0})));
     assert_eq!(run(&before, |flat: Flat<Counter>| items().put(flat)), Ok(before.clone()));
-    assert_eq!(run(&before, |flat: Flat<Counter>| items().put(flat.fields)), Err(ERASES));
+    assert_eq!(run(&before, |flat: Flat<Counter>| items().put(flat.fields)), Err(UNGUARDED));
     assert_eq!(run(&without, |flat: Flat<Counter>| items().put(flat)), Ok(without.clone()));
 
     let remove = |mut flat: Flat<BTreeMap<String, Value>>| {

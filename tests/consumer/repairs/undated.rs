@@ -34,7 +34,7 @@ impl Counter {
         let (memory, is_repaired) = (MemoryStore::new().table("counts", ["id"]), Arc::new(AtomicBool::new(false)));
         let (database, repaired) = (database(memory.clone()), Arc::clone(&is_repaired));
         let count = move |event: Message<()>| {
-            let counted = Effects::new().apply(Table::new("counts", ["id"]).item(event.id()).add("n", 1));
+            let counted = Effects::new().apply(Table::new("counts", ["id"]).item(event.id()).add("n", 1).or_create());
             let is_rejected = event.id() == "b" && !repaired.load(Ordering::Relaxed);
             std::future::ready(if is_rejected { Err(HandlerError::permanent("no")) } else { Ok(counted) })
         };

@@ -77,7 +77,7 @@ async fn deliver_twice<F: Function<M>, M>(
 }
 
 async fn credit(event: Message<Credited>, accounts: Table) -> Result<Effects, HandlerError> {
-    Ok(Effects::new().apply(accounts.item(&event.account_id).add("cents", event.cents)))
+    Ok(Effects::new().apply(accounts.item(&event.account_id).add("cents", event.cents).or_create()))
 }
 
 fn ledger(env: &Env) -> impl Function {

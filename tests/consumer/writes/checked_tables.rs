@@ -37,7 +37,7 @@ async fn read(reads: &Reads, table: &Table, id: &str) -> Result<i64, HandlerErro
 }
 
 fn copy(n: i64) -> Effects {
-    Effects::new().apply(plain().item("copy").set("n", n))
+    Effects::new().apply(plain().item("copy").set("n", n).or_create())
 }
 
 async fn handle(how: Message<String>, reads: Reads, database: Database) -> Result<Effects, HandlerError> {
@@ -285,7 +285,7 @@ fn a_put_after_too_many_reads_with_another_reads_keeps_its_guard() {
             read(&reads, &checked(), &id.to_string()).await?;
         }
         let n = read(&reads, &checked(), "gate").await?;
-        Ok::<_, HandlerError>(Effects::new().apply(checked().put(json!({"id": "gate", "n": n + 1}))))
+        Ok::<_, HandlerError>(Effects::new().apply(checked().replace(json!({"id": "gate", "n": n + 1}))))
     };
     let given = given().setting("ALLOW_MISTAKES", "too-many-checks");
     let scenario = given.function(|env| env.consumer("gates", env.database()).on_type("Step", handle));

@@ -34,7 +34,7 @@ fn member(n: u8) -> Write {
 }
 
 fn raise() -> Write {
-    teams().item("t").add("changes", 1)
+    teams().item("t").add("changes", 1).or_create()
 }
 
 fn join(n: u8) -> Transaction {
@@ -71,10 +71,6 @@ async fn handle(how: Message<String>, reads: Reads) -> Result<Effects, HandlerEr
             assert!(!team.contains_key(LAST_ROWS));
             team.insert("changes".into(), number(5));
             effects.write(sdk_put(team))
-        }
-        "put of another type" => {
-            reads.get_item::<Team>(&teams(), "t").await?;
-            effects.apply(teams().put(json!({"id": "t", "changes": 5})))
         }
         "replace" => {
             reads.get_item::<Team>(&teams(), "t").await?;
@@ -132,7 +128,7 @@ fn a_commit_replaces_the_entries_of_its_tables_and_copies_the_others() {
 
 #[test]
 fn only_a_replacement_of_a_parent_that_was_read_erases_the_attribute() {
-    for how in ["put of a map", "put of the SDK", "put of another type", "replace"] {
+    for how in ["put of a map", "put of the SDK", "replace"] {
         let scenario = consumer(Given::new().strict()).when(step("join")).then_applied();
         let before = attribute(scenario.kit().memory());
         let scenario = scenario.when(step(how)).then_has("teams", "t", json!({"changes": 5}));

@@ -9,6 +9,7 @@ mod guards;
 mod item_errors;
 mod last_rows;
 mod list_ranges;
+mod missing_items;
 mod own_data;
 mod parents;
 mod stored_values;

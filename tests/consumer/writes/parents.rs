@@ -54,7 +54,7 @@ async fn handle(how: Message<String>, reads: Reads, club: Club) -> Result<Effect
     let Club { teams, members, team } = &club;
     let list = || reads.all::<Member>(members.list("t").begins_with("MEMBER#"));
     let row = || Effects::new().apply(members.insert(Member { pk: "t".into(), sk: format!("MEMBER#{}", how.id()) }));
-    let raise = || teams.item(team).add("changes", 1);
+    let raise = || teams.item(team).add("changes", 1).or_create();
     let counted = async |by: i64| {
         let old: Counted = reads.get_item(teams, team).await.unwrap().unwrap();
         Counted { changes: old.changes + by, ..old }
@@ -62,11 +62,14 @@ async fn handle(how: Message<String>, reads: Reads, club: Club) -> Result<Effect
     Ok(match how.as_str() {
         "join if empty" if list().await?.is_empty() => row().apply(raise()),
         "join" if !reads.get_item::<Team>(teams, team).await?.unwrap_or_default().is_archived => row().apply(raise()),
-        "archive" if list().await?.is_empty() => Effects::new().apply(teams.item(team).set("is_archived", true)),
-        "count" => Effects::new().apply(teams.item(json!({"pk": "other", "sk": "TEAM"})).set("n", list().await?.len())),
+        "archive" if list().await?.is_empty() => {
+            Effects::new().apply(teams.item(team).set("is_archived", true).or_create())
+        }
+        "count" => Effects::new()
+            .apply(teams.item(json!({"pk": "other", "sk": "TEAM"})).set("n", list().await?.len()).or_create()),
         "count unchecked" => {
             let count = reads.all::<Value>(members.unchecked().list("t")).await?.len();
-            Effects::new().apply(teams.item("other").set("n", count))
+            Effects::new().apply(teams.item("other").set("n", count).or_create())
         }
         "join unless filtered" => {
             let open = members.list("t").filter(|team: Team| !team.is_archived);
@@ -74,6 +77,9 @@ async fn handle(how: Message<String>, reads: Reads, club: Club) -> Result<Effect
         }
         "list everything" => Effects::new().apply(raise().set("n", reads.all::<Value>(members.list("t")).await?.len())),
         "put the count" => Effects::new().apply(teams.put(json!({"pk": "t", "size": list().await?.len()}))),
+        "SDK's put of the count" => {
+            Effects::new().write(oncebox_tests::sdk_put("teams", &json!({"pk": "t", "size": list().await?.len()})))
+        }
 
         "forget" => row(),
         "forget unchecked" => Effects::new().apply(members.unchecked().item(("t", "MEMBER#1")).delete()),
@@ -82,7 +88,7 @@ async fn handle(how: Message<String>, reads: Reads, club: Club) -> Result<Effect
         "add to another number" => row().apply(teams.item(team).add("size", 1)),
         "add to another parent" => row().apply(teams.item("other").add("changes", 1)),
         "set blindly" => row().apply(teams.item(team).set("changes", 9)),
-        "put blindly" => row().apply(teams.put(json!({"pk": "t", "changes": 9}))),
+        "replace blindly" => row().apply(teams.replace(json!({"pk": "t", "changes": 9}))),
         "put unchanged" => row().apply(teams.put(counted(0).await)),
 
         "put higher" => row().apply(teams.put(counted(1).await)),
@@ -177,7 +183,7 @@ fn what_a_list_shows_of_its_own_parent_is_checked_or_stopped() {
 fn a_row_is_written_only_with_a_change_of_its_parent() {
     let given = || given(&two_tables()).put("teams", json!({"pk": "t", "changes": 3}));
     let wrong =
-        ["add zero", "subtract", "add to another number", "add to another parent", "set blindly", "put blindly"];
+        ["add zero", "subtract", "add to another number", "add to another parent", "set blindly", "replace blindly"];
     for how in ["forget", "forget unchecked", "put unchanged"].into_iter().chain(wrong) {
         let stopped = consumer(given(), two_tables()).when(step(how)).then_nothing_written();
         let stopped = stopped.then_transient(r#"does not raise "changes" of its parent in table "teams""#);
@@ -190,8 +196,10 @@ fn a_row_is_written_only_with_a_change_of_its_parent() {
 
 #[test]
 fn a_put_of_the_parent_does_not_erase_the_number_of_its_list() {
-    let given = given(&two_tables()).put("teams", json!({"pk": "t", "changes": 3}));
-    let stopped = consumer(given, two_tables()).when(step("put the count")).then_nothing_written();
+    let given = || given(&two_tables()).put("teams", json!({"pk": "t", "changes": 3}));
+    let stopped = consumer(given(), two_tables()).when(step("put the count")).then_nothing_written();
+    assert!(stopped.kit().mistakes().contains(&"unguarded-put"));
+    let stopped = consumer(given(), two_tables()).when(step("SDK's put of the count")).then_nothing_written();
     assert_eq!(stopped.then_transient(r#"erases "changes""#).kit().mistakes(), ["put-erases-attribute"]);
 }
 

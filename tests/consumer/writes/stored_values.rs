@@ -179,7 +179,7 @@ fn folded_removals_give_the_result_of_one_after_the_other() {
     async fn handle(event: Message<Payment>, reads: Reads, table: Table) -> Result<Effects, HandlerError> {
         let (item, effects) = (table.item("new"), Effects::new());
         Ok(match event.account.as_str() {
-            "set" => effects.apply(item.set("note", 1)),
+            "set" => effects.apply(item.set("note", 1).or_create()),
             "remove" => effects.apply(item.remove("note")),
             "delete" => effects.apply(item.delete()),
             _ => {

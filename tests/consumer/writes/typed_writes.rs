@@ -49,7 +49,7 @@ fn a_floor_bounds_the_value_after_the_write() {
     let with = |write: Write| delivered(move || Effects::new().apply_or(write.clone(), empty()));
     with(accounts().item("a").subtract("paid", 2).leaving_at_least(-2)).then_applied();
     with(accounts().item("a").subtract("paid", 2).leaving_at_least(-1)).then_quarantined(Reason::Permanent, "little");
-    with(accounts().item("new").add("paid", 2).leaving_at_least(2)).then_item("accounts", ["new"], paid(2));
+    with(accounts().item("new").add("paid", 2).leaving_at_least(2).or_create()).then_item("accounts", ["new"], paid(2));
     with(accounts().item("new").subtract("paid", 1).leaving_at_least(0)).then_no_item("accounts", ["new"]);
 }
 

@@ -177,7 +177,10 @@ fn an_error_names_its_cause_and_quotes_no_value() {
                 (json!({"sku": "c-1", "name": "secret"}), r#""c-1" is in use"#),
                 (json!({"sku": "", "name": "secret"}), "empty"),
                 (json!({"sku": "p-0", "name": "secret"}), r#""p-0" is in the file twice"#),
-                (json!({"sku": "x", "name": "", "category": "secret"}), r#"the key "name" is NULL, empty"#),
+                (
+                    json!({"sku": "x", "name": "", "category": "secret"}),
+                    r#"the key "name" of the index "by_name" is NULL, empty"#,
+                ),
             ] {
                 let mut file = file("i-1", 0..2);
                 file["rows"][1] = row;

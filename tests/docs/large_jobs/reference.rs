@@ -31,7 +31,7 @@ async fn file_report(
 
 async fn count_lines(report: Message<ReportFiled>, app: App) -> Result<Effects, HandlerError> {
     let text = app.bucket.get(&report.object_key).await?;
-    Ok(Effects::new().apply(app.totals.item("reports").add("lines", text.lines().count())))
+    Ok(Effects::new().apply(app.totals.item("reports").add("lines", text.lines().count()).or_create()))
 }
 
 #[derive(Clone)]

@@ -10,8 +10,9 @@ struct OrderPlaced {
 oncebox::event!(OrderPlaced = "OrderPlaced", aggregate "Order", id order_id);
 
 async fn book(order: Message<OrderPlaced>, accounts: Table) -> Result<Effects, HandlerError> {
+    // A balance of the ledger begins with the account's first order.
     let debit = accounts.item(&order.account_id).subtract("balance_cents", order.amount_cents);
-    Ok(Effects::new().apply(debit))
+    Ok(Effects::new().apply(debit.or_create()))
 }
 
 pub fn book_order(env: &Env) -> impl Function {

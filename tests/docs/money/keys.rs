@@ -34,11 +34,17 @@ fn a_provider_with_its_own_header_captures_once_only_if_the_call_names_that_head
                 .http(env.provider("BANK"))
                 .on(handler)
         };
-        let system = given().table("orders", ["order_id"]).system().function(wire, ["OrderPlaced"]);
+        let order = |id| serde_json::json!({ "order_id": id });
+        let given = given()
+            .table("orders", ["order_id"])
+            .put("orders", order("o-1"))
+            .put("orders", order("o-2"));
+        let system = given.system().function(wire, ["OrderPlaced"]);
         system.seeds([0, 1, 2]).run(|run| {
             let bank = Bank::with([Turn::LosesAnswer], None).serve(run, "paypal-request-id");
             place_two(run);
-            assert_eq!((bank.paths().len(), run.items("orders").len()), (captures, 2));
+            let booked = run.items("orders").iter().filter(|order| order["payment"] == "captured").count();
+            assert_eq!((bank.paths().len(), booked), (captures, 2));
         });
     }
 }

@@ -40,6 +40,7 @@ fn only_the_refusal_that_the_provider_has_stored_counts_as_sold_out() {
     };
     let system = given()
         .table("orders", ["order_id"])
+        .put("orders", serde_json::json!({ "order_id": "o-1" }))
         .system()
         .function(wire, ["OrderPlaced"])
         .seeds([0, 1, 2]);

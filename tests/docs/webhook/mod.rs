@@ -8,7 +8,10 @@ use oncebox_testing::{Given, SqsMessage, Subscription};
 use serde_json::{Value, json};
 
 fn given() -> Given {
-    Given::new().strict().table("accounts", ["account_id"])
+    Given::new()
+        .strict()
+        .table("accounts", ["account_id"])
+        .put("accounts", json!({"account_id": "a-1"}))
 }
 
 fn webhook(id: &str, kind: &str, object: Value) -> SqsMessage {

@@ -245,7 +245,7 @@ fn a_consumer_with_an_inbox_of_format_1_has_timers() {
 #[test]
 fn a_function_can_have_its_own_table_called_timers() {
     async fn note(event: Message<Held>, table: Table) -> Result<Effects, HandlerError> {
-        Ok(Effects::new().apply(table.item(&event.hold).add("seen", 1)))
+        Ok(Effects::new().apply(table.item(&event.hold).add("seen", 1).or_create()))
     }
     let scenario = Given::new().function(|env| env.consumer("own", env.table("TIMERS_TABLE", ["id"])).on(note));
     scenario.when(&held(None)).then_applied().then_has("timers", "h-1", json!({"seen": 1}));

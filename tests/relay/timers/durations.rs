@@ -22,7 +22,7 @@ fn world() -> World {
 }
 
 fn holding(hold: &str) -> Effects {
-    let count = Table::new("counts", ["id"]).item("all").add("held", 1);
+    let count = Table::new("counts", ["id"]).item("all").add("held", 1).or_create();
     Effects::new().apply(count).schedule("unpaid", HOLD, ended(hold, ""))
 }
 

@@ -114,7 +114,7 @@ fn articles_of(order: &str, articles: u64) -> Vec<String> {
 
 pub(crate) async fn write(writes: Writes, event: Message<BalanceMoved>, reads: Reads) -> Result<Effects, HandlerError> {
     let (accounts, fact) = (Table::new("effects", ["id"]).unchecked(), &event.0);
-    let account = accounts.item(&fact.account);
+    let account = accounts.item(&fact.account).or_create();
     let read =
         async || Ok::<_, HandlerError>(reads.get_item::<Account>(&accounts, &fact.account).await?.map(|found| found.n));
     let whole = |n| WholeAccount { id: fact.account.clone(), n, last: fact.name.clone() };
@@ -128,7 +128,9 @@ pub(crate) async fn write(writes: Writes, event: Message<BalanceMoved>, reads: R
         Writes::ReadThenAdd => Effects::new().apply(account.add("n", 1)),
         Writes::Subtotals => {
             let part = fact.name.bytes().fold(0, |hash, byte| (hash * 31 + u32::from(byte)) % 1_000_003) % 20;
-            Effects::new().apply(account.add("n", 1)).apply(accounts.item(format!("part-{part}")).add("n", 1))
+            Effects::new()
+                .apply(account.add("n", 1))
+                .apply(accounts.item(format!("part-{part}")).add("n", 1).or_create())
         }
         Writes::Timer => {
             let idle = BalanceMoved(fact.clone());
@@ -174,7 +176,7 @@ pub(crate) async fn write(writes: Writes, event: Message<BalanceMoved>, reads: R
             let n = reads.get_item::<Account>(&shared, &fact.account).await?.map_or(0, |account| account.n);
             Effects::new().apply(accounts.insert(WholeAccount { id: fact.name.clone(), ..whole(n) }))
         }
-        Writes::Put => Effects::new().apply(accounts.put(whole(0))),
+        Writes::Put => Effects::new().apply(accounts.replace(whole(0))),
         Writes::SdkPut => {
             let put =
                 Put::builder().table_name("effects").set_item(Some(oncebox::dynamodb::to_item(&whole(0))?)).build()?;

@@ -47,7 +47,7 @@ pub(crate) struct App {
 impl App {
     /// Returns effects that count the event in the one item of this subscriber.
     fn total(&self) -> Effects {
-        let add = Table::new("totals", ["id"]).item(self.subscriber.name()).add("n", 1).leaving_at_least(1);
+        let add = Table::new("totals", ["id"]).item(self.subscriber.name()).add("n", 1).leaving_at_least(1).or_create();
         self.world.has_totals().then_some(add).into_iter().fold(Effects::new(), Effects::apply)
     }
 

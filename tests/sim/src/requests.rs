@@ -134,7 +134,7 @@ impl Route {
                 refuse_if_placed(&reads, &orders, &order).await?;
             }
             let receipt = commit.new_id();
-            let put = orders.put(json!({ "id": order.fact.name, "receipt": receipt }));
+            let put = orders.replace(json!({ "id": order.fact.name, "receipt": receipt }));
             Ok((order.with_timer(&world).apply(put), (StatusCode::ACCEPTED, receipt)))
         };
         commit.run(decide).await

@@ -37,7 +37,7 @@ pub(crate) async fn simulate(plan: &Plan) -> Vec<Finding> {
 async fn add_once(world: &Arc<World>, id: &str) -> Option<Problem> {
     pause(0..world.plan.seconds * 1000).await;
     let outbox = functions::outbox(world);
-    let addition = Table::new("totals", ["id"]).item(id).add("count", 1);
+    let addition = Table::new("totals", ["id"]).item(id).add("count", 1).or_create();
     let mut commit = pin!(outbox.commit(Transaction::new().apply(addition)));
     let result = match tokio::time::timeout(random(0..50), &mut commit).await {
         Ok(result) => result,

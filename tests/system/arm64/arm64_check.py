@@ -136,6 +136,8 @@ def deliver(aws: Clients, names: stack.Names) -> dict[str, float]:
     """Places an order, and delivers its event again. The balance tells how often it was applied, and the log how often not."""
     copies, queue = subscribe_queue(aws, "copies", names.topics["events"]), names.queues["charge-order"]
     request = {"rawPath": "/orders", "requestContext": {"http": {"method": "POST"}}, "headers": {"idempotency-key": "first"}}
+    account = {"account_id": {"S": ORDER["account_id"]}, "balance_cents": {"N": "0"}}
+    aws["dynamodb"].put_item(TableName=names.tables["accounts"], Item=account)
     response = invoke(aws, names.functions["place-order"], request | {"body": json.dumps(ORDER)})
     if response["statusCode"] != 201:
         raise RuntimeError(f"the order got the status {response['statusCode']}: {response.get('body')}")
@@ -144,7 +146,7 @@ def deliver(aws: Clients, names: stack.Names) -> dict[str, float]:
 
     def charges() -> float:
         account = aws["dynamodb"].get_item(TableName=names.tables["accounts"], Key={"account_id": {"S": ORDER["account_id"]}})
-        return float(-int(account["Item"]["balance_cents"]["N"]) / ORDER["amount_cents"]) if "Item" in account else 0.0
+        return float(-int(account["Item"]["balance_cents"]["N"]) / ORDER["amount_cents"])
 
     def duplicates() -> int:
         """Sends a copy each time, because the emulator can lose the last line of a log."""

@@ -37,9 +37,10 @@ USUAL_DELAY_SECONDS = 61
 # Of asking the CLI and running its replays. A correct CLI needs two.
 MOST_ROUNDS = 4
 # One binary serves every consumer, and each write names its order. A `set` also keeps writes from folding, so the stream has each one.
+# The trials open no accounts.
 EDITS = (
     ('env.consumer("charge-order",', 'env.consumer(&std::env::var("CONSUMER_NAME").unwrap_or_default(),'),
-    (".apply(debit)", '.apply(debit.set("last_order", &order.order_id).set("tenant", order.extension("tenant")))'),
+    (".apply(debit)", '.apply(debit.set("last_order", &order.order_id).set("tenant", order.extension("tenant")).or_create())'),
     # Only a service with a fair route sends this group.
     ("transaction.emit(order)", manual.sample("Fair queues", "rust").strip()),
     ("Emit::new(&order)", 'Emit::new(&order).attribute("tenant", &order.account_id)'),

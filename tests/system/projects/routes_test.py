@@ -47,7 +47,7 @@ fn name() -> String {
 }
 
 fn count(accounts: Table, kind: &str) -> Result<Effects, HandlerError> {
-    Ok(Effects::new().apply(accounts.item(name()).add(kind, 1)))
+    Ok(Effects::new().apply(accounts.item(name()).add(kind, 1).or_create()))
 }
 
 fn consumer(env: &Env) -> impl Function {

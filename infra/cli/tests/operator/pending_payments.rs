@@ -123,7 +123,8 @@ pub(crate) async fn the_advice_for_a_header_that_was_not_kept_completes_the_call
         let handler = move |_: Message<OrderPlaced>, orders: Table| async move {
             let call = HttpCall::not_idempotent(Request::post("/receipts"), OnUnknown::Quarantine).keep_headers(kept);
             Ok::<_, HandlerError>(call.then(move |response, _| {
-                let write = orders.item(ORDER).set("receipt", response.header("location").unwrap_or("none"));
+                let write =
+                    orders.item(ORDER).set("receipt", response.header("location").unwrap_or("none")).or_create();
                 async { Ok(Effects::new().apply(write)) }
             }))
         };

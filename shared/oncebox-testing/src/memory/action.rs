@@ -184,6 +184,7 @@ impl Action {
                 let item = item.filter(|_| self.returns_item);
                 Ok(CancelReason { code: CancelCode::ConditionalCheckFailed, item })
             }
+            Failure::Rejected(rejection) if rejection.is_explained => Ok(rejection.into_reason()),
             Failure::Rejected(rejection) if rejection.has_position() => {
                 Ok(CancelReason::new(CancelCode::ValidationError))
             }

@@ -29,14 +29,14 @@ impl Table {
 
     /// Checks the values that an item has for the keys of the indexes. An item that lacks one is not in the index.
     pub(super) fn check_keys(&self, item: &Item) -> Result<(), Rejection> {
-        for schema in self.indexes.values().filter(|index| index.is_checked).map(|index| &index.schema) {
+        for (index, Index { schema, .. }) in self.indexes.iter().filter(|(_, index)| index.is_checked) {
             for (name, max_bytes) in schema.names().zip(MAX_KEY_BYTES) {
                 let Some(value) = item.get(name) else { continue };
                 let length = KeyValue::new(value).filter(|_| self.fits(name, value)).map(|key| key.len());
                 if !length.is_some_and(|length| (1..=max_bytes).contains(&length)) {
-                    let reject = if length == Some(0) { Rejection::up_front } else { Rejection::invalid };
+                    let reject = if length == Some(0) { Rejection::up_front } else { Rejection::explained };
                     return Err(reject(format!(
-                        "the key {name:?} is NULL, empty, too long or of another type; omit an attribute that is None"
+                        "the key {name:?} of the index {index:?} is NULL, empty, too long or of another type"
                     )));
                 }
             }

@@ -12,6 +12,8 @@ pub(super) struct Rejection {
     pub(super) depends_on_item: bool,
     /// Whether DynamoDB finds this before it runs the actions of a transaction.
     is_up_front: bool,
+    /// Whether the reason of a cancelled action has the message.
+    pub(super) is_explained: bool,
 }
 
 const INVALID: &str = "ValidationException";
@@ -22,12 +24,17 @@ const MESSAGE: &str = "oncebox:message";
 impl Rejection {
     /// DynamoDB rejects this too.
     pub(super) fn invalid(message: impl Into<String>) -> Self {
-        Self { code: INVALID, message: message.into(), depends_on_item: false, is_up_front: false }
+        Self { code: INVALID, message: message.into(), depends_on_item: false, is_up_front: false, is_explained: false }
     }
 
     /// DynamoDB rejects a whole transaction for this, and not only the action.
     pub(super) fn up_front(message: impl Into<String>) -> Self {
         Self { is_up_front: true, ..Self::invalid(message) }
+    }
+
+    /// A cancelled action reports this message, which must not quote values.
+    pub(super) fn explained(message: impl Into<String>) -> Self {
+        Self { is_explained: true, ..Self::invalid(message) }
     }
 
     /// The request does not fit the present item.

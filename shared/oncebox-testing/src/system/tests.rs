@@ -61,7 +61,7 @@ fn api(env: &Env) -> impl Function {
 
 fn counter(env: &Env) -> impl Function {
     let count = async |_: Message<Placed>, _: Reads, orders: Table| -> Handled {
-        Ok(Effects::new().apply(orders.item("all").add("count", 1)))
+        Ok(Effects::new().apply(orders.item("all").add("count", 1).or_create()))
     };
     env.consumer("counter", orders(env)).on(count)
 }
@@ -131,10 +131,10 @@ fn a_handler_that_sends_a_mail_itself_is_found_with_every_seed() {
 fn a_handler_that_assumes_an_order_is_found_by_the_systematic_seeds() {
     fn shipping(env: &Env) -> impl Function {
         let open = async |event: Message<Placed>, _: Reads, orders: Table| -> Handled {
-            Ok(Effects::new().apply(orders.item(&event.id).set("state", "open")))
+            Ok(Effects::new().apply(orders.item(&event.id).set("state", "open").or_create()))
         };
         let ship = async |event: Message<Step>, _: Reads, orders: Table| -> Handled {
-            let shipped = orders.item(&event.id).set("state", "shipped");
+            let shipped = orders.item(&event.id).set("state", "shipped").or_create();
             Ok(if event.number == 8 { Effects::new().apply(shipped) } else { Effects::new() })
         };
         env.consumer("shipping", orders(env)).on(open).on(ship)
@@ -161,7 +161,7 @@ fn a_race_on_an_item_that_is_only_read_is_found() {
         let win = async |event: Message<Placed>, reads: Reads, orders: Table| -> Handled {
             let other = if event.id == "o-1" { "o-2" } else { "o-1" };
             let wins = reads.get_item::<Value>(&orders.unchecked(), other).await?.is_none();
-            let effects = Effects::new().apply(orders.item(&event.id).set("wins", wins));
+            let effects = Effects::new().apply(orders.item(&event.id).set("wins", wins).or_create());
             Ok(if CHECKS { effects.apply(orders.item(other)) } else { effects })
         };
         env.consumer("winners", orders(env)).on(win)
@@ -268,7 +268,7 @@ fn only_a_fifo_queue_keeps_the_order_of_an_aggregate() {
             if event.number == 1 && event.now().as_second() < 1_800_000_100 {
                 return Err(HandlerError::transient("not yet"));
             }
-            Ok(Effects::new().apply(orders.item(&event.id).set("last", event.number)))
+            Ok(Effects::new().apply(orders.item(&event.id).set("last", event.number).or_create()))
         };
         env.consumer("last", orders(env)).on(set)
     }
@@ -429,7 +429,7 @@ fn a_timer_that_is_due_while_messages_are_held_back_fires_afterwards_and_once() 
             Ok(Effects::new().schedule("remind", Duration::from_hours(1), step(1)))
         };
         let note = async |step: Message<Step>, orders: Table| -> Handled {
-            Ok(Effects::new().apply(orders.item("all").add("count", 1).set("last", step.number)))
+            Ok(Effects::new().apply(orders.item("all").add("count", 1).set("last", step.number).or_create()))
         };
         env.consumer("reminders", orders(env)).on(set).on(note)
     }

@@ -17,7 +17,6 @@ use crate::guard::{Invocations, Run, note_request, read_log};
 use crate::mistakes::Stop;
 use crate::mistakes::report::{MistakeLog, Reporter};
 use crate::store::attempts::{Attempts, Backoff, FEW_REFUSALS, FailedWrite, Limit, SentWrite};
-use crate::store::item_id::table_of;
 use crate::store::layer::{Layer, Layered};
 use crate::store::{Item, Store, StoreError, WriteError};
 use crate::time::{Clock, Deadline, IdGenerator, RandomIds, SystemClock};
@@ -171,7 +170,7 @@ impl Database {
     ) -> Result<(), FailedWrite> {
         let token = self.new_id().to_string();
         let sent = self.retry(deadline, actions.len(), |_| self.store.transact(actions.to_vec(), &token)).await;
-        sent.map_err(|failed| failed.in_tables(actions.iter().filter_map(table_of)))
+        sent.map_err(|failed| failed.of_actions(actions))
     }
 
     /// Sends a transaction like [`transact_noting_doubt`](Self::transact_noting_doubt), whose actions depend on the time at which
@@ -191,7 +190,7 @@ impl Database {
             let (actions, token) = (actions.to_vec(), token.clone());
             Box::pin(async move { self.store.transact(actions, &token).await })
         });
-        sent.await.map_err(|failed| failed.in_tables(actions.iter().filter_map(table_of)))
+        sent.await.map_err(|failed| failed.of_actions(actions))
     }
 
     /// Sends an idempotent update until DynamoDB confirms or rejects it, or until `deadline`.

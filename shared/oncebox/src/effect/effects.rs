@@ -65,6 +65,8 @@ impl Effects {
     }
 
     /// Adds a write of a table, and sets what happens if one of its conditions is false.
+    ///
+    /// If these are true for a missing item, as `if_ne` is, but the write [cannot create it](Write::or_create), the event is retried.
     pub fn apply_or(self, write: Write, on_condition_failed: OnConditionFailed) -> Self {
         self.push(Action::Typed(write), on_condition_failed)
     }

@@ -25,10 +25,26 @@ pub(super) fn explain_failure(
     match failure {
         TransactionFailure::Duplicate => Attempt::Done(Verdict::Duplicate),
         TransactionFailure::IdReused => Attempt::Done(id_reused()),
-        TransactionFailure::ConditionFailed(positions) => explain_conditions(&positions, on_condition_failed),
+        TransactionFailure::ConditionFailed(mut positions) => {
+            let missing = |position: usize| error.reasons().get(position)?.table_of_missing_item();
+            let table = positions.iter().find_map(|position| missing(*position));
+            positions.retain(|position| missing(*position).is_none());
+            match table {
+                Some(table) if positions.is_empty() => missing_item(table),
+                _ => explain_conditions(&positions, on_condition_failed),
+            }
+        }
         TransactionFailure::Rejected => rejected(error),
         TransactionFailure::Retryable | TransactionFailure::OutcomeUnknown => Attempt::Done(Verdict::failed(error)),
     }
+}
+
+/// The event is retried, because it can have overtaken the one that creates the item.
+fn missing_item(table: &str) -> Attempt {
+    Attempt::Done(Verdict::Transient(format!(
+        "a write changes an item of table {table:?} that does not exist; if the write should create it, as for a counter, add \
+         .or_create() to that write; if the item can have been deleted, read it first, and return no write if it is missing"
+    )))
 }
 
 /// A permanent meaning decides first, then a rerun, then stale.

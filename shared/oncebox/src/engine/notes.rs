@@ -15,7 +15,7 @@ use crate::inbox::{CallReceipt, Loss, Receipt, Redone, Written};
 use crate::store::tokens::{clause_of, words};
 use crate::store::{Address, Footprint, ItemId};
 use crate::sync::lock;
-use crate::table::Intent;
+use crate::table::{Existence, Intent};
 
 /// What a delivery knows about its receipt before the commit.
 #[derive(Debug, Default)]
@@ -79,8 +79,10 @@ impl ReceiptNotes {
         notes.reads = queries.chain(others.map(|one| Written::new(&one.table, Some(&one.id), false))).collect();
 
         (notes.items, notes.footprints, notes.updates) = Default::default();
-        let mut updates = actions.iter().filter_map(|action| action.update());
-        notes.has_condition = updates.any(|update| update.condition_expression.is_some());
+        notes.has_condition = actions.iter().zip(intents).any(|(action, intent)| {
+            intent.existence != Existence::Required
+                && action.update().is_some_and(|update| update.condition_expression.is_some())
+        });
         for (action, intent) in actions.iter().zip(intents) {
             let Some(address) = Address::of(action) else { continue };
             let commutes = action.update().is_some_and(|update| only_adds(&update.update_expression));

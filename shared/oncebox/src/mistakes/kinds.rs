@@ -72,8 +72,8 @@ mistakes! {
         "Read the item into a struct without these fields. If the code only reads the item, \
          and it may be out of date at the commit, read it through table.unchecked().";
     UnguardedPut = "unguarded-put", Stop,
-        "Read the whole item by its key with the Reads that belongs to this commit. If the new values do not depend on the \
-         earlier read, you can instead change only those with table.item(key).";
+        "Read the item into the type that you put, with the Reads of this commit. To create an item, use table.insert(…). To change \
+         some attributes, use table.item(key), and to overwrite the whole item on purpose, table.replace(…).";
     PutChangesType = "put-changes-type", Stop,
         "Change the value that was read, and pass it to table.put(…), which keeps the stored kinds. Or change a number with add, \
          or choose the kind with set and an AttributeValue.";

@@ -29,7 +29,7 @@ use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 
 use super::{Countdowns, Destination, Format, Routes, Row, Transaction, unkeyed};
-use crate::dynamodb::{CancelCode, Database, Item, StoreError, Table, WriteError};
+use crate::dynamodb::{CancelCode, CancelReason, Database, Item, StoreError, Table, WriteError};
 use crate::effect::{Outgoing, get_without_run};
 use crate::event::Emit;
 use crate::guard::{self, Run, Seen};
@@ -144,6 +144,17 @@ pub enum CommitError {
         index: usize,
         /// The existing item, if the write asked for `ALL_OLD`.
         item: Option<Item>,
+    },
+    /// One of your writes changes an item that does not exist. HTTP APIs return 409.
+    #[error(
+        "nothing was written: business write {index} changes an item of table {table:?} that does not exist; if the write should \
+         create it, as for a counter, add .or_create() to that write"
+    )]
+    MissingItem {
+        /// Position of the write in the transaction, from 0.
+        index: usize,
+        /// The table of the item.
+        table: String,
     },
     /// The client sent this request before, and it was committed then.
     #[error("the request was already committed")]
@@ -557,7 +568,13 @@ impl Outbox {
         if reasons.is_empty() || reasons.iter().any(|reason| reason.code.is_temporary()) {
             return Err(CommitError::Unavailable(WriteError::Cancelled(reasons)));
         }
-        match reasons.iter().position(|reason| reason.code == CancelCode::ConditionalCheckFailed) {
+        let is_false = |reason: &CancelReason| {
+            reason.code == CancelCode::ConditionalCheckFailed && reason.table_of_missing_item().is_none()
+        };
+        let missing =
+            (0..).zip(&reasons).find_map(|(index, reason)| Some((index, reason.table_of_missing_item()?.to_owned())));
+        match reasons.iter().position(is_false) {
+            None if let Some((index, table)) = missing => Err(CommitError::MissingItem { index, table }),
             Some(index) if index < intents.len() => {
                 let item = reasons.into_iter().nth(index).and_then(|reason| reason.item).map(for_user);
                 Err(CommitError::ConditionFailed { index, item })

@@ -21,7 +21,9 @@ impl Outbox {
         let Some(request) = request else { return failure };
         let is_final = match &failure {
             NotDecided::Refused(error) => is_final(error),
-            NotDecided::Commit(CommitError::ConditionFailed { .. } | CommitError::Invalid(_)) => true,
+            NotDecided::Commit(
+                CommitError::ConditionFailed { .. } | CommitError::MissingItem { .. } | CommitError::Invalid(_),
+            ) => true,
             NotDecided::Commit(CommitError::Misconfigured(_)) => false,
             NotDecided::Commit(error @ CommitError::Rejected(_)) => !error.needs_deployment(),
             NotDecided::Commit(_) | NotDecided::Repeated(_) => return failure,

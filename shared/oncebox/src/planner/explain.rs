@@ -8,7 +8,7 @@ use std::sync::Arc;
 use aws_sdk_dynamodb::types::TransactWriteItem;
 
 use super::commit::{INBOX_ROW, PendingCommit};
-use super::group::{Group, GroupMember, NetWrite};
+use super::group::{Group, GroupMember, NetWrite, Refusal};
 use super::losses::Change;
 use crate::database::pace::Lane;
 use crate::guard::Copies;
@@ -64,11 +64,13 @@ pub(super) fn explain(
     explanation
 }
 
-/// Returns the result of a member whose conditions at the positions `refused` are false on committed items.
-pub(super) fn after_commit(commit: &PendingCommit, refused: &[usize]) -> Result<(), WriteError> {
-    let code =
-        |position| if refused.contains(&position) { CancelCode::ConditionalCheckFailed } else { CancelCode::None };
-    let reasons = || (0..commit.actions.len()).map(code).map(CancelReason::new).collect();
+/// Returns the result of a member whose `refused` conditions are false on committed items.
+pub(super) fn after_commit(commit: &PendingCommit, refused: &[Refusal]) -> Result<(), WriteError> {
+    let reason = |position| match refused.iter().find(|(at, _)| *at == position) {
+        Some((_, reason)) => reason.clone(),
+        None => CancelReason::new(CancelCode::None),
+    };
+    let reasons = || (0..commit.actions.len()).map(reason).collect();
     if refused.is_empty() { Ok(()) } else { Err(WriteError::Cancelled(reasons())) }
 }
 

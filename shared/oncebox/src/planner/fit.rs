@@ -9,7 +9,8 @@ use super::commit::{FIRST_WRITE, PendingCommit, has_condition};
 use super::group::{Admission, Group, NetWrite};
 use crate::guard::{Copies, Guard, Seen};
 use crate::store::item_id::ItemId;
-use crate::table::{Consequence, Fold, Typed};
+use crate::store::{CancelCode, CancelReason};
+use crate::table::{Consequence, Existence, Fold, Typed};
 
 /// Why a member does not join a group.
 pub(super) enum Misfit {
@@ -30,8 +31,8 @@ struct Trial<'a> {
     write: Option<&'a Typed>,
     /// The net write of its item, with the action's guard and conditions, but without its change.
     net: NetWrite,
-    /// Whether its conditions are true on the copy.
-    is_true: bool,
+    /// Set if one of its conditions is false on the copy.
+    failure: Option<CancelReason>,
 }
 
 impl Group {
@@ -46,7 +47,8 @@ impl Group {
         let mut changed = self.confirm_other_reads(commit)?;
         let trials = self.try_actions(commit, returned)?;
         let folded = trials.iter().map(|trial| trial.position).collect();
-        let refused: Vec<_> = trials.iter().filter(|trial| !trial.is_true).map(|trial| trial.position).collect();
+        let refused: Vec<_> =
+            trials.iter().filter_map(|trial| Some((trial.position, trial.failure.clone()?))).collect();
         // A handler that runs again after a refusal can have read newer values than the copies, so DynamoDB decides for it.
         if !refused.is_empty() && (was_refused || !self.can_refuse(commit, &trials)) {
             return Err(Misfit::EndsGroup);
@@ -88,7 +90,7 @@ impl Group {
             let Some(item) = intent.item.as_ref().filter(|_| intent.can_fold()) else { continue };
             let Some(write) = &intent.typed else {
                 let net = NetWrite::Timer(Box::new(action.clone()));
-                trials.push(Trial { position, item, write: None, net, is_true: true });
+                trials.push(Trial { position, item, write: None, net, failure: None });
                 continue;
             };
             let net = self.net(item).cloned().or_else(|| first_net_write(item, write, &commit.seen, returned));
@@ -100,10 +102,12 @@ impl Group {
             }
             // The conditions need a copy that the group lacks, or the write adds to something that is no number.
             let is_true = fold.test(write).ok_or(Misfit::EndsGroup)?;
-            if let Some(copy) = fold.after().filter(|_| !is_true) {
+            let failure = fold.after().filter(|_| !is_true).map(|copy| {
                 intent.examine(action, copy.as_deref());
-            }
-            trials.push(Trial { position, item, write: Some(write), net, is_true });
+                let missing = intent.missing_item(action, copy.as_deref());
+                missing.unwrap_or_else(|| CancelReason::new(CancelCode::ConditionalCheckFailed))
+            });
+            trials.push(Trial { position, item, write: Some(write), net, failure });
         }
         Ok(trials)
     }
@@ -116,7 +120,10 @@ impl Group {
             let consequence = commit.intents.get(position)?.consequence;
             Some((consequence, (consequence == Consequence::Quarantined).then_some(Reverse(position))))
         };
-        let refusal = trials.iter().filter(|trial| !trial.is_true).filter_map(|trial| rank(trial.position)).max();
+        // A missing item has no rank, because every condition outranks it.
+        let is_own =
+            |trial: &&Trial<'_>| trial.failure.as_ref().is_some_and(|reason| reason.table_of_missing_item().is_none());
+        let refusal = trials.iter().filter(is_own).filter_map(|trial| rank(trial.position)).max();
         commit.intents.iter().enumerate().skip(FIRST_WRITE).take(commit.writes).all(|(position, intent)| {
             let trial = trials.iter().find(|trial| trial.position == position);
             let is_copy_certain = trial.is_some_and(|Trial { item, net, .. }| match net {
@@ -131,7 +138,9 @@ impl Group {
             // In a net write, its conditions can have been true only after the writes of other members.
             let needs_copy = intent.guard.is_some() || intent.can_fold() && intent.has_conditions();
             // A condition that DynamoDB has found true can be false after the commit of an earlier member.
-            let can_outrank = rank(position) > refusal && commit.actions.get(position).is_some_and(has_condition);
+            let can_outrank = rank(position) > refusal
+                && intent.existence != Existence::Required
+                && commit.actions.get(position).is_some_and(has_condition);
             is_copy_certain || commit.is_validated && !needs_copy && !can_outrank
         })
     }

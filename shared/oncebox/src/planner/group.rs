@@ -10,6 +10,7 @@ use super::commit::{FIRST_WRITE, INBOX_ROW, PendingCommit};
 use super::lanes::Id;
 use crate::database::pace::Lane;
 use crate::guard::{Copies, Seen, Sighting, View};
+use crate::store::CancelReason;
 use crate::store::item_id::{Address, ItemId};
 use crate::store::limits::{MAX_ACTIONS, MAX_BYTES, action_bytes};
 use crate::table::{Fold, Intent};
@@ -31,8 +32,8 @@ pub(super) struct GroupMember {
     pub(super) commit: Box<PendingCommit>,
     /// For each of its actions, the net write that replaces it.
     pub(super) nets: Vec<Option<usize>>,
-    /// The positions of its actions whose condition is false on the copies. With one, it has no action in the transaction.
-    pub(super) refused: Vec<usize>,
+    /// Its actions whose condition is false on the copies. With one, it has no action in the transaction.
+    pub(super) refused: Vec<Refusal>,
 }
 
 #[derive(Clone)]
@@ -46,10 +47,13 @@ pub(super) enum NetWrite {
 /// How a commit changes a group.
 pub(super) struct Admission {
     pub(super) changed: Vec<(ItemId, NetWrite)>,
-    /// The positions of its actions that fold, and of those that are refused.
+    /// The positions of its actions that fold.
     pub(super) folded: Vec<usize>,
-    pub(super) refused: Vec<usize>,
+    pub(super) refused: Vec<Refusal>,
 }
+
+/// The position of an action whose condition is false on a copy, and the reason that it would have got alone.
+pub(super) type Refusal = (usize, CancelReason);
 
 impl Group {
     /// Creates a group whose only member sends its own actions.

@@ -25,6 +25,15 @@ pub(crate) enum ConditionalWrite {
     Update(Update),
 }
 
+impl From<ConditionalWrite> for TransactWriteItem {
+    fn from(write: ConditionalWrite) -> Self {
+        match write {
+            ConditionalWrite::Put(put) => Self::builder().put(put).build(),
+            ConditionalWrite::Update(update) => Self::builder().update(update).build(),
+        }
+    }
+}
+
 /// One version of a group's transaction. Versions differ in their times, and DynamoDB refuses a token whose actions have
 /// changed, so each version has a token of its own.
 struct Version<'a> {
@@ -133,13 +142,16 @@ impl Writer {
     pub(super) async fn send_single(&self, write: &ConditionalWrite, deadline: Deadline) -> Result<(), FailedWrite> {
         let mut attempts = self.database.attempts(deadline);
         loop {
-            let (table, request) = match write {
-                ConditionalWrite::Put(put) => (put.table_name(), self.database.store().put(put.clone())),
-                ConditionalWrite::Update(update) => (update.table_name(), self.database.store().update(update.clone())),
+            let request = match write {
+                ConditionalWrite::Put(put) => self.database.store().put(put.clone()),
+                ConditionalWrite::Update(update) => self.database.store().update(update.clone()),
             };
             let Err(error) = attempts.send(request, 1).await else { return Ok(()) };
             self.count_conflict(!error.conflicts().is_empty());
-            attempts.back_off(error, FEW_ATTEMPTS).await.map_err(|failed| failed.in_tables([table]))?;
+            attempts
+                .back_off(error, FEW_ATTEMPTS)
+                .await
+                .map_err(|failed| failed.of_actions(&[write.clone().into()]))?;
         }
     }
 }

@@ -14,7 +14,6 @@ use super::member::{Basis, Delay, Member, State};
 use crate::database::pace::{Lane, Pace, Traffic};
 use crate::guard::Copies;
 use crate::store::WriteError;
-use crate::store::item_id::table_of;
 
 /// Where an event is in a message with several.
 #[derive(Debug, Clone, Copy)]
@@ -212,7 +211,7 @@ impl Planner {
             !error.conflicts().is_empty() || error.is_definite() && pace.is_busy(&commit.lanes, now)
         };
         let is_busy = result.as_ref().is_err_and(is_due_to_others);
-        let result = result.map_err(|error| error.in_tables(commit.actions.iter().filter_map(table_of)));
+        let result = result.map_err(|error| error.of_actions(&commit.actions));
         self.orders.push(Order::Reply(id, Reply::Finish { result, is_busy }));
     }
 

@@ -4,6 +4,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
+use aws_sdk_dynamodb::types::TransactWriteItem;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 
@@ -51,9 +52,9 @@ pub(crate) struct FailedWrite {
 }
 
 impl FailedWrite {
-    /// Adds the names of the tables to the message.
-    pub(crate) fn in_tables<'a>(self, tables: impl IntoIterator<Item = &'a str>) -> Self {
-        Self { error: self.error.in_tables(tables), ..self }
+    /// Adds to the message what only the actions show.
+    pub(crate) fn of_actions(self, actions: &[TransactWriteItem]) -> Self {
+        Self { error: self.error.of_actions(actions), ..self }
     }
 }
 

@@ -1,8 +1,11 @@
 use std::collections::BTreeSet;
 use std::error::Error as StdError;
 
-use super::Item;
+use aws_sdk_dynamodb::types::TransactWriteItem;
+
 use super::attributes::strings;
+use super::item_id::table_of;
+use super::{Item, nulls};
 use crate::telemetry::{redacted_debug, without_values};
 
 /// The attribute in which a [`CancelReason`] keeps its message.
@@ -10,10 +13,15 @@ const MESSAGE: &str = "oncebox:message";
 /// Marks a message as that of a mistake in the write, which a retry cannot correct.
 const IS_MISTAKE: &str = "oncebox:mistake";
 
+/// The attribute in which a [`CancelReason`] names the table of an item that its write must not create.
+const MISSING_IN: &str = "oncebox:missing";
+
 /// The code of a request that has lost against other processes.
 pub(crate) const CONFLICT: &str = "TransactionConflictException";
 
 const INVALID_TABLE_NAME: &str = "table name";
+/// How DynamoDB begins to say that an item is too large.
+const TOO_LARGE: &str = "Item size";
 
 type BoxError = Box<dyn StdError + Send + Sync + 'static>;
 
@@ -136,6 +144,28 @@ impl CancelReason {
         Self { code: CancelCode::ValidationError, item: Some(strings([(MESSAGE, message), (IS_MISTAKE, "")])) }
     }
 
+    /// Creates the reason of a change whose item does not exist, and whose own conditions are true.
+    pub(crate) fn missing_item(table: &str) -> Self {
+        Self { code: CancelCode::ConditionalCheckFailed, item: Some(strings([(MISSING_IN, table)])) }
+    }
+
+    pub(crate) fn table_of_missing_item(&self) -> Option<&str> {
+        self.item.as_ref()?.get(MISSING_IN)?.as_s().ok().map(String::as_str)
+    }
+
+    /// Adds the attributes that an invalid action sets to `NULL`, unless its cause is known to be another one.
+    fn name_nulls(&mut self, action: &TransactWriteItem) {
+        let is_explained = self.item.as_ref().is_some_and(|item| item.contains_key(IS_MISTAKE))
+            || self.message().is_some_and(|message| message.contains(TOO_LARGE));
+        if self.code == CancelCode::ValidationError
+            && !is_explained
+            && let Some(advice) = nulls::advice([action])
+        {
+            let message = self.message().map_or(advice.clone(), |message| format!("{message}; {advice}"));
+            self.item = Some(strings([(MESSAGE, message.as_str())]));
+        }
+    }
+
     /// Returns why DynamoDB found the action invalid, if its wording is known to be free of payload.
     #[must_use]
     pub fn message(&self) -> Option<&str> {
@@ -200,6 +230,14 @@ fn causes(reasons: &[CancelReason]) -> String {
 struct InTables {
     tables: String,
     code: String,
+    source: BoxError,
+}
+
+/// Advice beside the error of a request that DynamoDB has rejected as a whole.
+#[derive(Debug, thiserror::Error)]
+#[error("{advice}")]
+struct Advised {
+    advice: String,
     source: BoxError,
 }
 
@@ -351,6 +389,22 @@ impl WriteError {
         }
     }
 
+    /// Adds to the message what only the actions show: their tables, and the `NULL` that can have made them invalid.
+    pub(crate) fn of_actions(mut self, actions: &[TransactWriteItem]) -> Self {
+        let can_be_null = !self.is_wrong_key() && !self.mentions(TOO_LARGE);
+        if let Self::Cancelled(reasons) = &mut self {
+            reasons.iter_mut().zip(actions).for_each(|(reason, action)| reason.name_nulls(action));
+        }
+        let error = match self {
+            Self::Rejected { code, source } if can_be_null => match nulls::advice(actions) {
+                Some(advice) => Self::Rejected { code, source: Advised { advice, source }.into() },
+                None => Self::Rejected { code, source },
+            },
+            other => other,
+        };
+        error.in_tables(actions.iter().filter_map(table_of))
+    }
+
     /// Adds the names of the tables to the message.
     pub(crate) fn in_tables<'a>(self, tables: impl IntoIterator<Item = &'a str>) -> Self {
         let names = BTreeSet::from_iter(tables);
@@ -375,7 +429,7 @@ impl WriteError {
 
     /// Returns whether DynamoDB says that an action would make its item too large.
     pub(crate) fn has_too_large_item(&self) -> bool {
-        self.reasons().iter().filter_map(CancelReason::message).any(|message| message.contains("Item size"))
+        self.reasons().iter().filter_map(CancelReason::message).any(|message| message.contains(TOO_LARGE))
     }
 
     /// Returns the message of the first [mistake](CancelReason::mistake).

@@ -13,6 +13,7 @@ mod interface;
 pub(crate) mod item_id;
 pub(crate) mod layer;
 pub(crate) mod limits;
+mod nulls;
 pub(crate) mod place;
 pub(crate) mod schema;
 mod shared_reads;

@@ -5,6 +5,7 @@ use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 
 use super::condition::comparison::Condition;
 use super::condition::ordering::{Ordering, Orderings, Written};
+use super::existence::Existence;
 use super::intent::{Intent, Typed};
 use super::kinds::check_kind;
 use super::list::last_rows::ParentWrite;
@@ -89,8 +90,8 @@ impl Action {
                 intent.ask_for_item(&mut action);
                 Ok((action, intent))
             }
-            Self::Typed(Write { table, parts, orderings, origin }) => parts
-                .and_then(|parts| build_typed(Arc::clone(&table), parts, orderings, origin, seen))
+            Self::Typed(Write { table, parts, orderings, origin, can_create }) => parts
+                .and_then(|parts| build_typed(Arc::clone(&table), parts, orderings, origin, can_create, seen))
                 .map_err(|mistake| format!("a write to table {:?} is invalid: {mistake}", table.name)),
         }
     }
@@ -112,7 +113,7 @@ fn sdk_intent(action: &TransactWriteItem, seen: &Seen) -> Option<Intent> {
         condition.first() == Some(&"attribute_not_exists") && !condition.iter().any(|token| is_keyword(token, &["or"]));
     if let Some(put) = action.put.as_ref().filter(|_| !is_insert) {
         let is_conditional = !matches!(condition.as_slice(), [] | ["attribute_exists", "(", _, ")"]);
-        check_put(Put { address, item: &put.item, is_conditional, is_replacement: false, skipped: &[] }, seen);
+        check_put(Put { address, item: &put.item, is_conditional, is_replacement: false }, seen);
     }
     for name in action.update.iter().filter_map(|update| update.expression_attribute_names()).flat_map(HashMap::values)
     {
@@ -129,6 +130,7 @@ fn build_typed(
     mut parts: Parts,
     orderings: Vec<Ordering>,
     origin: Origin,
+    can_create: bool,
     seen: &Seen,
 ) -> Result<(Box<TransactWriteItem>, Intent), String> {
     let address = parts.address(&table);
@@ -147,6 +149,9 @@ fn build_typed(
         .any(|(name, condition)| !condition.holds(None) && orderings.iter().all(|ordering| ordering.name != *name));
     let orderings = Orderings::new(orderings, has_others, |name| parts.written(name), |name| parts.requires(name));
     let is_checked = seen.is_checked(address);
+    // A guard decides already, unless only the library has learned that the item is missing.
+    let is_decided = read.is_some() || seen.received(address).next().is_some();
+    let existence = if can_create || is_decided { Existence::Open } else { parts.require_item(&table) };
     let put = changes.map(|edits| {
         let operation = std::mem::replace(&mut parts.operation, Operation::Update(edits));
         Parts { key: Item::new(), operation, conditions: Vec::new() }.into_action(&table.name)
@@ -167,7 +172,15 @@ fn build_typed(
     }
     let typed = Typed::new(table, parts, read.as_deref());
     let (mut action, typed) = typed.into_action()?;
-    let intent = Intent { item, guard, lacks_guard, typed, put: put.transpose()?, ..Intent::with_orderings(orderings) };
+    let intent = Intent {
+        item,
+        guard,
+        lacks_guard,
+        typed,
+        put: put.transpose()?,
+        existence,
+        ..Intent::with_orderings(orderings)
+    };
     intent.ask_for_item(&mut action);
     Ok((action, intent))
 }
@@ -212,14 +225,12 @@ impl Parts {
         if self.is_insert() {
             return None;
         }
-        let row = if let Origin::Put(row) = origin { Some(row) } else { None };
-        let changes = row.zip(guard).and_then(|(row, guard)| changes(address, item, row, seen, guard));
-        if changes.is_none() {
-            let is_conditional = conditions().any(|condition| !matches!(condition, Condition::Present));
-            let skipped = row.map_or(&[][..], |row| &row.skipped);
-            check_put(Put { address, item, is_conditional, is_replacement: row.is_none(), skipped }, seen);
+        if let Origin::Put(row) = origin {
+            return changes(address, item, row, seen, guard);
         }
-        changes
+        let is_conditional = conditions().any(|condition| !matches!(condition, Condition::Present));
+        check_put(Put { address, item, is_conditional, is_replacement: true }, seen);
+        None
     }
 
     /// Reports what the edits and conditions do by mistake. `read` is their item, if the handler has found it.

@@ -15,13 +15,14 @@ use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 
 use super::condition::comparison::Condition;
 use super::condition::ordering::Orderings;
+use super::existence::Existence;
 use super::expression::too_many_conditions;
 use super::list::last_rows::ParentWrite;
 use super::value::attribute::number_text;
 use super::write::{Edit, Operation, Parts};
 use crate::guard::Guard;
 use crate::mistakes::{Mistake, Stop};
-use crate::store::item_id::{Address, ItemId};
+use crate::store::item_id::{Address, ItemId, table_of};
 use crate::store::limits::{MAX_BYTES, action_bytes};
 use crate::store::schema::Schema;
 use crate::store::{CancelCode, CancelReason, Item, WriteError};
@@ -40,6 +41,7 @@ pub(crate) struct Intent {
     /// `None` if the action has no ordering.
     pub(crate) finding: Option<Finding>,
     pub(crate) consequence: Consequence,
+    pub(crate) existence: Existence,
     /// The put for which an update is sent. Receipts describe the put, as those of earlier releases do.
     pub(crate) put: Option<Box<TransactWriteItem>>,
     /// Whether the action sets or cancels a timer, which replaces every earlier change.
@@ -131,8 +133,16 @@ impl Intent {
         self.is_timer || self.parent.is_none() && self.typed.as_ref().is_some_and(Typed::can_fold)
     }
 
+    /// Returns whether it has a guard or a condition of its author. Either outranks a missing item.
     pub(crate) fn has_conditions(&self) -> bool {
-        self.guard.is_some() || self.typed.as_ref().is_some_and(Typed::has_conditions)
+        self.guard.is_some()
+            || self.existence != Existence::Required && self.typed.as_ref().is_some_and(Typed::has_conditions)
+    }
+
+    /// Returns the reason of an action whose condition is false for `item`, if only its missing item is the cause.
+    pub(crate) fn missing_item(&self, action: &TransactWriteItem, item: Option<&Item>) -> Option<CancelReason> {
+        let is_missing = item.is_none() && self.existence != Existence::Open;
+        is_missing.then(|| CancelReason::missing_item(table_of(action).unwrap_or_default()))
     }
 
     /// Returns whether the guard is more than that the item exists, which seldom changes.
@@ -219,6 +229,16 @@ impl Intent {
 
     /// Decides what the failure of `action` means, and changes the action or the reason accordingly.
     pub(crate) fn review(&mut self, reason: &mut CancelReason, action: &mut TransactWriteItem) -> Review {
+        let review = self.review_failure(reason, action);
+        if (review, &reason.code) == (Review::Final, &CancelCode::ConditionalCheckFailed)
+            && let Some(missing) = self.missing_item(action, reason.item.as_ref())
+        {
+            *reason = missing;
+        }
+        review
+    }
+
+    fn review_failure(&mut self, reason: &mut CancelReason, action: &mut TransactWriteItem) -> Review {
         if self.has_false_guard(reason) {
             return Review::Outdated;
         }
@@ -252,12 +272,13 @@ impl Intent {
     /// Returns whether the action has failed because its item is no longer as it was read.
     pub(crate) fn has_false_guard(&self, reason: &CancelReason) -> bool {
         reason.code == CancelCode::ConditionalCheckFailed
+            && reason.table_of_missing_item().is_none()
             && self.guard.as_ref().is_some_and(|guard| !guard.holds(reason.item.as_ref()))
     }
 
-    /// Lets a false condition return the item, if that can show a mistake.
+    /// Lets a false condition return the item, if that can show a mistake, or which condition was false.
     pub(super) fn ask_for_item(&self, action: &mut TransactWriteItem) {
-        if self.finding.is_some() {
+        if self.finding.is_some() || self.existence == Existence::AlsoRequired {
             // Even an empty guard does that.
             Guard::new("").add_to(action);
         }

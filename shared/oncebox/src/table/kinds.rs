@@ -1,6 +1,6 @@
 //! Reports a value that replaces an attribute as a round trip through Rust has left it, such as a set that has become a list.
 //!
-//! Only `set` and the put of another type can do that. The put of the type that was read is merged instead.
+//! Only `set` and the SDK's put can do that. The put of the type that was read is merged instead.
 
 use std::cell::LazyCell;
 

@@ -7,6 +7,7 @@
 mod actions;
 mod checks;
 mod condition;
+mod existence;
 mod expression;
 mod fold;
 mod intent;
@@ -26,6 +27,7 @@ mod write;
 
 pub(crate) use actions::Actions;
 pub(crate) use condition::ordering::{Orderings, Written};
+pub(crate) use existence::Existence;
 pub(crate) use fold::Fold;
 pub(crate) use intent::{Consequence, Intent, Review, Typed};
 pub(crate) use key::INVALID_KEY;
@@ -37,6 +39,7 @@ pub(crate) use traps::check_attribute_name;
 pub use traps::refuse_path;
 pub use value::attribute::{IntoAttribute, from_item};
 pub(crate) use value::outline::Outline;
+pub use value::rest::Rest;
 pub(crate) use value::structs::mismatch;
 pub use value::structs::{NotAnItem, to_item};
 pub(crate) use write::Action;

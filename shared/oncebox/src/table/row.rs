@@ -7,7 +7,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::value::attribute::{IntoAttribute, from_item, parses};
-use super::value::outline::Outline;
 use crate::guard::{Sighting, struct_name};
 use crate::store::Item;
 
@@ -41,8 +40,6 @@ pub struct RowType {
     pub(super) name: fn() -> &'static str,
     /// Reads an item into the type, and returns what that writes.
     pub(super) reread: fn(&Item) -> Option<Item>,
-    /// The fields that `skip_serializing_if` has left out of the value.
-    pub(super) skipped: Vec<&'static str>,
 }
 
 impl<T: Serialize + DeserializeOwned> Row<()> for T {
@@ -51,8 +48,7 @@ impl<T: Serialize + DeserializeOwned> Row<()> for T {
             Ok(AttributeValue::M(item)) => Some(item),
             _ => None,
         };
-        let skipped = if let Outline::Struct { skipped, .. } = Outline::of(self) { skipped } else { Vec::new() };
-        (self.into_attribute(), RowType { name: name_of::<T>, reread, skipped })
+        (self.into_attribute(), RowType { name: name_of::<T>, reread })
     }
 }
 
@@ -81,7 +77,7 @@ impl Row<AttributeValue> for AttributeValue {
 }
 
 impl RowType {
-    const OF_SDK: Self = Self { name: type_name::<Item>, reread: |item| Some(item.clone()), skipped: Vec::new() };
+    const OF_SDK: Self = Self { name: type_name::<Item>, reread: |item| Some(item.clone()) };
 }
 
 impl Sighting {

@@ -9,11 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use aws_sdk_dynamodb::types::AttributeValue;
 
 use super::value::attribute::bytes_to_lists;
+use super::value::rest::UNKNOWN_FIELD;
 use crate::guard::{Sighting, UnknownVariants};
 use crate::store::Item;
 
-/// No struct has this field, but every map takes it.
-const UNKNOWN_FIELD: &str = "\0";
 /// A stored map with more members is taken for a map in Rust, whose values have one type.
 const MAX_FIELDS: usize = 64;
 

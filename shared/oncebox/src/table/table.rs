@@ -32,7 +32,7 @@ use crate::store::{Item, StoreError};
 /// let stock = env.table("STOCK_TABLE", ["sku"]);
 /// let transaction = Transaction::new()
 ///     .apply(lines.insert(&Line { order_id: "o-1".into(), position: 2, quantity: 3 }))
-///     .apply(lines.item(("o-1", 1)).set("status", "replaced").if_exists())
+///     .apply(lines.item(("o-1", 1)).set("status", "replaced"))
 ///     .apply(stock.item("tea").subtract("available", 3).leaving_at_least(0));
 /// # }
 /// ```
@@ -109,8 +109,8 @@ impl Table {
         &self.0.name
     }
 
-    /// Selects the item with this key, to change, delete or check it. A change creates the item if it does not exist, unless
-    /// it only removes attributes.
+    /// Selects the item with this key, to change, delete or check it. A `set`, `add` or `subtract` needs an existing item,
+    /// unless you add [`or_create`](Write::or_create).
     ///
     /// The function needs `dynamodb:UpdateItem` for a change, `dynamodb:DeleteItem` for a delete, and
     /// `dynamodb:ConditionCheckItem` for a check. A transaction can name each item once, so chain all changes of an item.
@@ -118,20 +118,19 @@ impl Table {
         Write::new(&self.0, self.0.key(key).map(|key| (key, Operation::Update(Vec::new()))))
     }
 
-    /// Writes a struct as an item.
+    /// Saves an item that the code has read into the same type, also if it was missing then. Any other put is stopped as
+    /// `unguarded-put`, except for one with [`if_absent`](Write::if_absent), which is an [`insert`](Self::insert).
     ///
-    /// If the code has read the item into the same type, **only what it has changed is written**, at any depth. Fields that the type
-    /// lacks stay, and unchanged values keep their stored form. A changed set, byte string or decimal number keeps its stored kind
-    /// where it can. The function then needs `dynamodb:UpdateItem`.
+    /// **Only what the code has changed is written**, at any depth. Fields that the type lacks stay, and unchanged values keep their
+    /// stored form. A changed set, byte string, boolean or decimal number keeps its stored kind where it can. The item then reads back
+    /// as what was put, also if the type converts old rows. The function needs `dynamodb:UpdateItem`, and `dynamodb:PutItem` for an item
+    /// that was missing.
     ///
     /// A change counts if serialising shows it. So a change of a field that the type skips or masks is not written. A missing field
     /// gets its default, unless that is `None`.
     ///
-    /// The put is stopped if it changes a member of a list that has a field which the type lacks, because that can be an edit or a
-    /// replacement. It is also stopped if its value cannot be read back beside such a field.
-    ///
-    /// Any other put creates or replaces the whole item, and needs `dynamodb:PutItem`. If it would erase attributes that the
-    /// code has skipped when it read the item, it is stopped. To erase them on purpose, use [`replace`](Self::replace).
+    /// The put is stopped if it changes a member of a list that has a stored field which the type lacks or hides, because that can be an
+    /// edit or a replacement. A [`Rest`](super::Rest) in the member's struct keeps the fields that it lacks.
     ///
     /// # Examples
     /// ```

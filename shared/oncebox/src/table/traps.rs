@@ -31,7 +31,7 @@ const PUT_IT: &str = "Change the value that was read, and pass it to table.put(â
 /// How many erased attributes a report names.
 const MAX_NAMED: usize = 8;
 
-/// A write of a whole item, which cannot be merged with the stored one.
+/// A `replace` or the SDK's put, which overwrite their whole item.
 #[derive(Clone, Copy)]
 pub(super) struct Put<'a> {
     pub(super) address: Address<'a>,
@@ -40,11 +40,9 @@ pub(super) struct Put<'a> {
     pub(super) is_conditional: bool,
     /// Whether its author wants to erase the other attributes.
     pub(super) is_replacement: bool,
-    /// The fields that its type has, and that its value leaves out.
-    pub(super) skipped: &'a [&'a str],
 }
 
-pub(super) fn check_put(Put { address, item: put, is_conditional, is_replacement, skipped }: Put<'_>, seen: &Seen) {
+pub(super) fn check_put(Put { address, item: put, is_conditional, is_replacement }: Put<'_>, seen: &Seen) {
     let table = address.table;
     // No condition keeps the attributes that an index lacks.
     let erases_unprojected = |source| source == Source::Index && !is_replacement;
@@ -71,7 +69,6 @@ pub(super) fn check_put(Put { address, item: put, is_conditional, is_replacement
     // Without its number, the parent of a list would count from the start again.
     let is_number = |name: &&str| seen.of(address).any(|read| read.number.as_deref() == Some(name));
     report_erased(table, &Vec::from_iter(lost.clone().filter(is_number)));
-    let lost = lost.filter(|name| !skipped.contains(name));
     if views().any(|view| view == View::All) {
         let is_skipped = |name: &&str| seen.received(address).all(|read| !read.view.has(name) || read.skips(name));
         report_erased(table, &Vec::from_iter(lost.filter(is_skipped)));
@@ -81,7 +78,7 @@ pub(super) fn check_put(Put { address, item: put, is_conditional, is_replacement
         if adds && read.iter().all(|(name, value)| is_kept(value, put.get(name))) {
             // The names in a map can be payload.
             Mistake::UnguardedPut.report(format_args!(
-                "a put of another type replaces an item of {table} that was read without a list of fields, so it erases the \
+                "the SDK's put replaces an item of {table} that was read without a list of fields, so it erases the \
                  attributes that others add meanwhile. Pass the type that was read to table.put(â€¦)"
             ));
         }

@@ -19,7 +19,7 @@ use crate::store::schema::Schema;
 /// attribute is taken as it is, so it can be a reserved word, but not a path such as `address.city` or `items[0]`.
 ///
 /// Times in UTC, such as a `Timestamp`, are compared as times, however many digits their fractions of a second have. A
-/// decimal type is ordered as a number, also if the item has it as a string.
+/// decimal type is ordered as a number, also if the item has it as a string. A `bool` also equals a stored 0 or 1.
 ///
 /// DynamoDB would order an enum, or a time with another offset, as text, so that stops the commit. [`if_ne`](Self::if_ne)
 /// compares a stored string as text, where `"9.5"` differs from `"9.50"`. To compare a stored string as a number, oncebox must
@@ -38,6 +38,7 @@ pub struct Write {
     /// The conditions that order an attribute, as their author has written them.
     pub(super) orderings: Vec<Ordering>,
     pub(super) origin: Origin,
+    pub(super) can_create: bool,
 }
 
 /// Where the values of a write come from.
@@ -80,10 +81,16 @@ pub(super) enum Edit {
 impl Write {
     pub(super) fn new(table: &Arc<Schema>, start: Result<(Item, Operation), String>) -> Self {
         let parts = start.map(|(key, operation)| Parts { key, operation, conditions: Vec::new() });
-        Self { table: Arc::clone(table), parts, orderings: Vec::new(), origin: Origin::Edits(Vec::new()) }
+        Self {
+            table: Arc::clone(table),
+            parts,
+            orderings: Vec::new(),
+            origin: Origin::Edits(Vec::new()),
+            can_create: false,
+        }
     }
 
-    /// Sets an attribute. `None` is stored as `NULL`.
+    /// Sets an attribute. `None` is stored as `NULL`, which the key of an index cannot be, so [`remove`](Self::remove) such a key.
     ///
     /// A struct or a map replaces the whole attribute. If that would erase a nested field which the code has skipped when it read
     /// the attribute, the commit is stopped.
@@ -137,13 +144,29 @@ impl Write {
         })
     }
 
-    /// Requires that the item exists.
+    /// Lets [`set`](Self::set), [`add`](Self::add) and [`subtract`](Self::subtract) create the item if it does not exist, as a counter
+    /// that starts from nothing needs.
+    ///
+    /// Without it, an event for a missing item is retried, and a route answers 409. It is not needed after
+    /// [`if_absent`](Self::if_absent), or if your code has read the item and found it missing.
+    ///
+    /// # Examples
+    /// ```
+    /// # use oncebox::prelude::*;
+    /// # let visits = Table::new("visits", ["page"]);
+    /// let effects = Effects::new().apply(visits.item("/home").add("count", 1).or_create());
+    /// ```
+    pub fn or_create(self) -> Self {
+        Self { can_create: true, ..self }
+    }
+
+    /// Requires that the item exists. A change needs an existing item anyway, but only this condition counts for `apply_or`.
     pub fn if_exists(self) -> Self {
         let table = Arc::clone(&self.table);
         self.require(&table.partition_key, Ok([Condition::Present]))
     }
 
-    /// Requires that the item does not exist.
+    /// Requires that the item does not exist, so that the write creates it.
     pub fn if_absent(self) -> Self {
         let table = Arc::clone(&self.table);
         self.require(&table.partition_key, Ok([Condition::Missing]))

@@ -23,14 +23,14 @@ fn data() -> Table {
 }
 
 async fn open(_: Message<Value>) -> Result<Effects, HandlerError> {
-    Ok(Effects::new().apply(data().item("gate").set("n", 1)))
+    Ok(Effects::new().apply(data().item("gate").set("n", 1).or_create()))
 }
 
 /// Books if the gate is open.
 async fn book(reads: &Reads, gates: &Table) -> Result<Effects, HandlerError> {
     let gate: Option<Gate> = reads.get_item(gates, "gate").await?;
     let is_open = gate.is_some_and(|gate| gate.n > 0);
-    Ok(if is_open { Effects::new().apply(data().item("booked").add("n", 1)) } else { Effects::new() })
+    Ok(if is_open { Effects::new().apply(data().item("booked").add("n", 1).or_create()) } else { Effects::new() })
 }
 
 async fn book_without_check(_: Message<Value>, reads: Reads) -> Result<Effects, HandlerError> {

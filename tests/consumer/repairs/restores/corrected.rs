@@ -11,7 +11,7 @@ use super::{accept, waiting};
 
 /// Adds to the balance. The event "emits" also publishes the amount.
 fn bill(event: &Message<Value>, amount: i64) -> Effects {
-    let effects = Effects::new().apply(Table::new("data", ["id"]).item("balance").add("n", amount));
+    let effects = Effects::new().apply(Table::new("data", ["id"]).item("balance").add("n", amount).or_create());
     if event.id() == "emits" { effects.emit(Paid { account: amount.to_string() }) } else { effects }
 }
 

@@ -55,7 +55,7 @@ pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, 
         FAILURES.set((id, left - 1));
         return Err(HandlerError::transient("not now"));
     }
-    let (effects, shared, own) = (Effects::new(), data().item("stock"), data().item(step.id()));
+    let (effects, shared, own) = (Effects::new(), data().item("stock").or_create(), data().item(step.id()).or_create());
     let (name, amount) = (step["name"].as_str().unwrap(), step["amount"].as_i64().unwrap());
     let seen = if ["add", "set", "debit", "reserve", "draw", "list", "log", "ship"].contains(&name) {
         0
@@ -80,31 +80,35 @@ pub(super) async fn step(step: Message<Value>, reads: Reads) -> Result<Effects, 
         "settle" => effects.apply(shared.set("status", "paid")).emit(told(seen)),
         "collect" => effects.apply(shared.set("n", seen + amount).set("status", "paid")).emit(told(seen)),
         "send" => effects.apply(shared.set("status", "shipped")).emit(told(0)),
-        "ship" => effects.apply(data().item("order").set("n", 2)),
+        "ship" => effects.apply(data().item("order").set("n", 2).or_create()),
         "confirm" => {
             if amount > 0 {
                 reads.get_item::<Stock>(&data(), "order").await?;
             }
-            effects.apply(data().item("order").set("n", 1)).emit(told(seen))
+            effects.apply(data().item("order").set("n", 1).or_create()).emit(told(seen))
         }
-        "invoice" => {
-            effects.apply(shared.set("n", seen + 1)).apply(data().item("order").set("n", seen)).emit(told(seen))
-        }
-        "book" => effects.apply(shared.subtract("n", 1)).apply(data().item("order").set("n", amount)).emit(told(seen)),
+        "invoice" => effects
+            .apply(shared.set("n", seen + 1))
+            .apply(data().item("order").set("n", seen).or_create())
+            .emit(told(seen)),
+        "book" => effects
+            .apply(shared.subtract("n", 1))
+            .apply(data().item("order").set("n", amount).or_create())
+            .emit(told(seen)),
         "pack" => {
             reads.get_item::<Stock>(&data(), "order").await?;
-            effects.apply(data().item("order").set("n", 3)).emit(told(0))
+            effects.apply(data().item("order").set("n", 3).or_create()).emit(told(0))
         }
         "refill" if seen >= amount => return Err(HandlerError::transient("the stock is full")),
         "refill" => effects.apply(shared.add("n", amount)),
         "spend" if seen < amount => effects,
         "spend" => effects.apply(shared.set("n", seen - amount)),
-        "put" => effects.apply(data().put(json!({"id": "stock", "n": seen + amount}))).emit(told(seen)),
+        "put" => effects.apply(data().replace(json!({"id": "stock", "n": seen + amount}))).emit(told(seen)),
         "raw" => effects.write(sdk_put("data", &json!({"id": "order", "n": amount}))),
-        "log" => effects.apply(shared.set("logged", true)).apply(data().put(json!({"id": step.id()}))),
-        "pick" => effects.apply(data().item(if seen > 10 { "3" } else { "other" }).set("n", 7)),
-        "untag" => effects.apply(shared.remove("tags")),
-        "close" => effects.apply(shared.delete()),
+        "log" => effects.apply(shared.set("logged", true)).apply(data().replace(json!({"id": step.id()}))),
+        "pick" => effects.apply(data().item(if seen > 10 { "3" } else { "other" }).set("n", 7).or_create()),
+        "untag" => effects.apply(data().item("stock").remove("tags")),
+        "close" => effects.apply(data().item("stock").delete()),
         "copy" => effects.apply(own.set("n", seen)),
         _ => {
             wait(Duration::from_secs(amount.unsigned_abs())).await;
@@ -133,14 +137,16 @@ async fn pay(step: Message<Value>, reads: Reads) -> Result<Either<Effects, HttpC
         return Ok(Either::Left(Effects::new()));
     }
     let call = HttpCall::idempotent(Request::post("/capture").json(&json!({"account": step.id()}))?, DAY);
-    let book = move |_, _| std::future::ready(Ok(Effects::new().apply(data().item("stock").subtract("n", amount))));
+    let book = move |_, _| {
+        std::future::ready(Ok(Effects::new().apply(data().item("stock").subtract("n", amount).or_create())))
+    };
     Ok(Either::Right(call.then(book)))
 }
 
 /// Calls the provider, and then sets the status of the order.
 async fn dispatch(step: Message<Value>) -> Result<HttpCall, HandlerError> {
     let call = HttpCall::idempotent(Request::post("/capture").json(&json!({"account": step.id()}))?, DAY);
-    Ok(call.then(async |_, _| Ok(Effects::new().apply(data().item("order").set("n", 9)))))
+    Ok(call.then(async |_, _| Ok(Effects::new().apply(data().item("order").set("n", 9).or_create()))))
 }
 
 /// Calls the provider, and then fills the stock, which must be empty.

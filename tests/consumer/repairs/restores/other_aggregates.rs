@@ -29,20 +29,24 @@ struct Row {
 async fn run_step(event: Message<Step>, reads: Reads) -> Result<Effects, HandlerError> {
     let ((verb, from, to, n), data) = (&*event, Table::new("data", ["id"]));
     let row: Option<Row> = match verb.as_str() {
-        "set" => return Ok(Effects::new().apply(data.item(to).set("n", n))),
-        "add" => return Ok(Effects::new().apply(data.item(to).add("n", n))),
+        "set" => return Ok(Effects::new().apply(data.item(to).set("n", n).or_create())),
+        "add" => return Ok(Effects::new().apply(data.item(to).add("n", n).or_create())),
         "draw" => {
             let invoice = Paid { account: fastrand::u64(..).to_string() };
-            return Ok(Effects::new().apply(data.item(to).set("invoice", &invoice.account)).emit(invoice));
+            return Ok(Effects::new().apply(data.item(to).set("invoice", &invoice.account).or_create()).emit(invoice));
         }
         "list" => reads.all(data.unchecked().list(from)).await?.pop(),
         _ => reads.get_item(&data, from).await?,
     };
     let Some(row) = row else { return Err(HandlerError::transient("the item is missing")) };
     if verb == "sell" {
-        return Ok(if row.n == 0 { Effects::new() } else { Effects::new().apply(data.item(to).subtract("n", n)) });
+        return Ok(if row.n == 0 {
+            Effects::new()
+        } else {
+            Effects::new().apply(data.item(to).subtract("n", n).or_create())
+        });
     }
-    let effects = Effects::new().apply(data.item(to).add("n", row.n));
+    let effects = Effects::new().apply(data.item(to).add("n", row.n).or_create());
     Ok(if verb == "emit" { effects.emit(Paid { account: row.n.to_string() }) } else { effects })
 }
 

@@ -37,7 +37,7 @@ impl Service {
         let set_status = move |event: Message<Value>| {
             let fails = event.id() == "paid"
                 && failures.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
-            let item = Table::new("data", ["id"]).item(event["item"].as_str().unwrap_or("order"));
+            let item = Table::new("data", ["id"]).item(event["item"].as_str().unwrap_or("order")).or_create();
             let fails = fails || (event["breaks"] == true && is_restored);
             let write = if event["adds"] == true { item.add("n", 1) } else { item.set("status", event.id()) };
             let effects = Effects::new().apply(write);

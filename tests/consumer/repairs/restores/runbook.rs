@@ -23,7 +23,7 @@ async fn with_lost_webhook() -> (Shop, String, [String; 2]) {
     let backup = shop.backup().await;
     shop.configure = |builder| {
         builder.on_type("Restock", async |_: oncebox::event::Message<Value>| {
-            let stock = oncebox::dynamodb::Table::new("data", ["id"]).item("stock");
+            let stock = oncebox::dynamodb::Table::new("data", ["id"]).item("stock").or_create();
             anyhow::Ok(oncebox::effect::Effects::new().apply(stock.add("n", 1)))
         })
     };
@@ -64,7 +64,7 @@ async fn an_edited_event_returns_once_if_its_edit_and_its_redrive_are_repeated()
     let mut shop = Shop::new();
     shop.configure = |builder| {
         builder.on_type("Restock", async |amount: oncebox::event::Message<u8>| {
-            let stock = oncebox::dynamodb::Table::new("data", ["id"]).item("stock");
+            let stock = oncebox::dynamodb::Table::new("data", ["id"]).item("stock").or_create();
             anyhow::Ok(oncebox::effect::Effects::new().apply(stock.add("n", *amount)))
         })
     };

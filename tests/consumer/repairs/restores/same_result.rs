@@ -42,13 +42,13 @@ fn noted(value: impl ToString) -> Noted {
 
 async fn open_cart(cart: Message<Value>) -> Result<Effects, HandlerError> {
     let deadline = cart.now() + DAY;
-    let store = data().item("cart").set("deadline", deadline.to_string());
+    let store = data().item("cart").set("deadline", deadline.to_string()).or_create();
     Ok(Effects::new().apply(store).schedule("close", deadline, noted(deadline)))
 }
 
 async fn invoice(order: Message<Value>) -> Result<Effects, HandlerError> {
     let number = fastrand::u64(..).to_string();
-    let effects = Effects::new().apply(data().item("invoice").set("number", number.clone()));
+    let effects = Effects::new().apply(data().item("invoice").set("number", number.clone()).or_create());
     Ok(if order["timer"] == true {
         effects.schedule("remind", DAY, noted(number))
     } else {
@@ -66,21 +66,20 @@ async fn tag(order: Message<Value>) -> Result<Effects, HandlerError> {
     }
     let set = |skipped: usize| (skipped.to_string(), Some(names.iter().skip(skipped).cloned().collect()));
     let tagged = || Tagged { id: "n".into(), ranking: ranking.clone(), tags: vec![[0, 5, 30].map(set).into()] };
-    Ok(Effects::new().apply(data().item("tags").set("ranking", format!("{ranking:?}"))).emit(tagged()).schedule(
-        "again",
-        DAY,
-        tagged(),
-    ))
+    Ok(Effects::new()
+        .apply(data().item("tags").set("ranking", format!("{ranking:?}")).or_create())
+        .emit(tagged())
+        .schedule("again", DAY, tagged()))
 }
 
 /// Emits what is left.
 async fn take(_: Message<Value>, reads: Reads) -> Result<Effects, HandlerError> {
     let stock: Option<HashMap<String, Value>> = reads.get_item(&data().unchecked(), "stock").await?;
-    Ok(Effects::new().apply(data().item("stock").subtract("n", 1)).emit(noted(&stock.unwrap()["n"])))
+    Ok(Effects::new().apply(data().item("stock").subtract("n", 1).or_create()).emit(noted(&stock.unwrap()["n"])))
 }
 
 async fn fill(_: Message<Value>) -> Result<Effects, HandlerError> {
-    Ok(Effects::new().apply(data().item("stock").add("n", 10)))
+    Ok(Effects::new().apply(data().item("stock").add("n", 10).or_create()))
 }
 
 fn shop() -> Shop {

@@ -52,7 +52,7 @@ fn data() -> Table {
 }
 
 fn count(id: &str) -> Effects {
-    Effects::new().apply(data().item(id).add("n", 1))
+    Effects::new().apply(data().item(id).add("n", 1).or_create())
 }
 
 fn paid(order: &Order) -> Paid {
@@ -77,7 +77,8 @@ async fn sell(order: Order) -> Result<Effects, HandlerError> {
 /// Keeps the order of its events in the digits of a number.
 async fn append(order: Order, reads: Reads) -> Result<Effects, HandlerError> {
     let row: Row = reads.get_item(&data(), "digits").await?.unwrap_or_default();
-    Ok(Effects::new().apply(data().item("digits").set("n", row.n * 10 + order.id().parse::<i64>().unwrap())))
+    Ok(Effects::new()
+        .apply(data().item("digits").set("n", row.n * 10 + order.id().parse::<i64>().unwrap()).or_create()))
 }
 
 /// Calls `/void` instead of `/capture` if the item `voids` exists.
@@ -90,7 +91,7 @@ async fn charge(order: Order, reads: Reads) -> Result<HttpCall, HandlerError> {
     };
     Ok(call.not_executed_status([429]).then(async |response, _| {
         let body = String::from_utf8_lossy(response.body()).into_owned();
-        Ok(Effects::new().apply(data().item("charged").add("n", 1).set("response", body)))
+        Ok(Effects::new().apply(data().item("charged").add("n", 1).set("response", body).or_create()))
     }))
 }
 
@@ -101,7 +102,7 @@ async fn set(order: Order, reads: Reads) -> Result<Either<Effects, HttpCall>, Ha
     }
     wait(Duration::from_millis(order["delay"].as_u64().unwrap_or_default())).await;
     let id: i64 = order.id().parse().unwrap();
-    let effects = move || Effects::new().apply(data().item("last").set("n", id));
+    let effects = move || Effects::new().apply(data().item("last").set("n", id).or_create());
     if order["call"].is_null() {
         return Ok(Either::Left(effects()));
     }
@@ -110,12 +111,12 @@ async fn set(order: Order, reads: Reads) -> Result<Either<Effects, HttpCall>, Ha
 }
 
 async fn open(_: Order) -> Result<Effects, HandlerError> {
-    Ok(Effects::new().apply(data().item("account").set("n", 0)))
+    Ok(Effects::new().apply(data().item("account").set("n", 0).or_create()))
 }
 
 /// Adds to the account if it exists, by a condition or by a read.
 async fn credit(order: Order, reads: Reads) -> Result<Effects, HandlerError> {
-    let add = data().item("account").add("n", 1);
+    let add = data().item("account").add("n", 1).or_create();
     if order["reads"].is_null() {
         return Ok(Effects::new().apply_or(add.if_exists(), OnConditionFailed::Stale));
     }

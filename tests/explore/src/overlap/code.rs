@@ -208,7 +208,7 @@ impl Scenario {
             Ok::<_, HandlerError>(reads.get_item(&carts, CART).await?.unwrap_or_else(|| Cart::new(CART, 0)))
         };
         let add = || Effects::new().apply(carts.item(CART).add("count", 1));
-        let add_and_note = |cart: Cart| add().apply(carts.put(Cart::new(event.id(), cart.count)));
+        let add_and_note = |cart: Cart| add().apply(carts.replace(Cart::new(event.id(), cart.count)));
         Ok(match self.handler {
             Handler::PutBesideMark { .. } if event.id() == EVENTS[1] => {
                 Effects::new().apply(carts.item(CART).set(event.id(), true))
@@ -246,7 +246,7 @@ impl Scenario {
             Handler::ReadTwice if event.id() == EVENTS[0] => {
                 read(&reads).await?;
                 let note = Cart::new(event.id(), read(&reads).await?.count);
-                Effects::new().apply(carts.item(CART)).apply(carts.put(note))
+                Effects::new().apply(carts.item(CART)).apply(carts.replace(note))
             }
             Handler::ReadTwice => {
                 Effects::new().apply(carts.item(CART).set("count", usize::from(event.id() == EVENTS[1])))
@@ -261,7 +261,7 @@ impl Scenario {
                     let bid: Option<Cart> = reads.get_item(&carts, other).await?;
                     highest = highest.max(bid.map_or(0, |bid| bid.count));
                 }
-                Effects::new().apply(carts.put(Cart::new(event.id(), highest + 1)))
+                Effects::new().apply(carts.replace(Cart::new(event.id(), highest + 1)))
             }
             Handler::Mark => {
                 let mut cart: Value = reads.get_item(&carts, CART).await?.unwrap();

@@ -81,7 +81,7 @@ pub(super) async fn work(scenario: &Scenario, task: Task, database: Database, st
 /// Returns whether the command counts as carried out, so that nobody would send it again.
 async fn send(scenario: &Scenario, command: usize, cancels: bool, database: Database) -> bool {
     let (name, due) = (EVENTS[command], time(scenario.due(command)));
-    let record = move || Table::new(EFFECTS, ["id"]).item(name).set("event_name", name);
+    let record = move || Table::new(EFFECTS, ["id"]).item(name).set("event_name", name).or_create();
     macro_rules! with_timer {
         ($writes:expr) => {
             match command {
@@ -119,7 +119,7 @@ pub(super) fn keep_tick(scheduling: usize, body: &str, store: &MemoryStore) {
 async fn renew(scenario: &Scenario, command: usize, database: Database, store: &MemoryStore) -> bool {
     let (name, period) = (EVENTS[command], SignedDuration::from_millis(scenario.gap));
     let tick = move |event: Message<Expired>| {
-        let recorded = Effects::new().apply(Table::new(EFFECTS, ["id"]).item(name).set("event_name", name));
+        let recorded = Effects::new().apply(Table::new(EFFECTS, ["id"]).item(name).set("event_name", name).or_create());
         let next = Expired { order: ORDER.to_owned(), name: name.to_owned() };
         returns(recorded.schedule(NAME, event.occurred_at().unwrap() + period, next))
     };
@@ -134,7 +134,8 @@ async fn renew(scenario: &Scenario, command: usize, database: Database, store: &
 pub(super) async fn consume(scenario: &Scenario, body: &str, database: Database) {
     let has_condition = scenario.has_rollback;
     let expire = move |event: Message<Expired>| {
-        let effects = Effects::new().apply(Table::new(EFFECTS, ["id"]).item(counter(&event.name)).add("n", 1));
+        let effects =
+            Effects::new().apply(Table::new(EFFECTS, ["id"]).item(counter(&event.name)).add("n", 1).or_create());
         let is_open = ConditionCheck::builder().table_name(EFFECTS).set_key(Some(key(EVENTS[CANCEL])));
         let is_open = is_open.condition_expression("attribute_not_exists(id)").build().unwrap();
         returns(if has_condition {

@@ -104,7 +104,7 @@ impl Function {
 
 fn pay(refund: &str, makes_calls: bool) -> Either<HttpCall, Effects> {
     let (request, id) = (Request::post(PATH).body(refund), refund.to_owned());
-    let book = move || Effects::new().apply(Table::new(TABLE, ["id"]).item(&id).add("n", 1));
+    let book = move || Effects::new().apply(Table::new(TABLE, ["id"]).item(&id).add("n", 1).or_create());
     let call = match number(refund) % 3 {
         1 if makes_calls => HttpCall::idempotent(request, Duration::from_millis(KEY_LIFETIME)),
         2 if makes_calls => HttpCall::not_idempotent(request, OnUnknown::Quarantine),

@@ -155,7 +155,7 @@ async fn add_until(world: Arc<World>, neighbours: u64) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while stored(&world, BUSY, "neighbours") < neighbours {
         ticks.tick().await;
-        let add = Table::new("effects", ["id"]).item(BUSY).add("n", 1).add("foreign", 1);
+        let add = Table::new("effects", ["id"]).item(BUSY).add("n", 1).add("foreign", 1).or_create();
         // The item counts the additions that succeed.
         drop(outbox.commit(Transaction::new().apply(add)).await);
     }

@@ -59,7 +59,9 @@ impl Draw {
         if self.percent(30) {
             let field = self.one_of(&[Field::Stock, Field::Stock, Field::Bonus]);
             let edit = |edit| Write::Edit(vec![(field, edit)]);
-            return vec![self.step(Place::Account, edit(Edit::Take)), self.step(Place::OtherAccount, edit(Edit::Add))];
+            let conditions = Vec::from_iter(self.percent(50).then_some(Condition::Implied));
+            let credit = Step { conditions, ..self.step(Place::OtherAccount, edit(Edit::Add)) };
+            return vec![self.step(Place::Account, edit(Edit::Take)), credit];
         }
         let mut places = [Place::Account, Place::OtherAccount, Place::Total];
         self.random.shuffle(&mut places);
@@ -78,6 +80,8 @@ impl Draw {
         if self.percent(15) {
             (step.read, step.looks_at) =
                 (Some(Read { method: Method::GetItem, shape: Shape::Numbers }), vec![Field::Count]);
+        } else if self.percent(50) {
+            step.conditions.push(Condition::Implied);
         }
         step
     }

@@ -180,7 +180,7 @@ fn to_effects(app: &App, effects: Vec<Effect>) -> Effects {
             effects.write(sdk_write(key, action))
         }
         Effect::Write { key, action, conditions, on_false, .. } => {
-            let write = conditions.into_iter().fold(typed_write(app, key, action), require);
+            let write = typed_write(app, key, action, conditions);
             effects.apply_or(write, meaning(on_false))
         }
         Effect::Emit(note) => effects.emit(note),
@@ -311,9 +311,14 @@ impl Tables for (&App, &Reads) {
     }
 }
 
-pub(super) fn typed_write(app: &App, key: Key, action: Action) -> Write {
+pub(super) fn typed_write(app: &App, key: Key, action: Action, conditions: Vec<Condition>) -> Write {
     let (table, item) = (app.table(key), app.table(key).item(key.attributes()));
-    match action {
+    let item = if conditions.iter().any(|condition| matches!(condition, Condition::Implied)) {
+        item
+    } else {
+        item.or_create()
+    };
+    let write = match action {
         Action::Put(item, _, Some(_)) if !app.case.merges_puts => table.replace(to_item(&item)),
         Action::Put(item, Shape::Row, _) => table.put(convert::<Row>(&item)),
         Action::Put(item, Shape::Numbers, _) => table.put(convert::<Numbers>(&item)),
@@ -334,11 +339,13 @@ pub(super) fn typed_write(app: &App, key: Key, action: Action) -> Write {
             Change::Take(amount) => write.subtract(&name, amount).leaving_at_least(0),
             Change::Remove => write.remove(&name),
         }),
-    }
+    };
+    conditions.into_iter().fold(write, require)
 }
 
 fn require(write: Write, condition: Condition) -> Write {
     match condition {
+        Condition::Implied => write,
         Condition::Exists => write.if_exists(),
         Condition::Absent => write.if_absent(),
         Condition::IsSome(field) => write.if_some(&field.name()),

@@ -149,6 +149,8 @@ pub(super) enum Test {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Condition {
+    /// The write has no `or_create`, which all others have. Its step has no read.
+    Implied,
     Exists,
     Absent,
     IsSome(Field),
@@ -383,7 +385,12 @@ impl Run {
         let Branch(write, notice) = if holds { &step.then } else { &step.otherwise };
         let values: Vec<Value> = step.looks_at.iter().map(|field| row.value(*field)).collect();
         let note = Note { about: key.partition(), event: self.task.number, saw: json!([exists, values]).to_string() };
+        // Only an item that was read can be put.
+        let is_unread = !step.is_sdk && (step.read.is_none() || step.place == Place::AllLines && !exists);
         let action = match write {
+            Write::Put(fields) | Write::PutRead(fields) if is_unread => {
+                Some(Action::Replace(convert(&self.changed(row, fields).with_key(key))))
+            }
             Write::Put(fields) => Some(self.put(step, Shape::Row, row.with_key(key), fields)),
             Write::PutRead(fields) => {
                 let shape = step.read.map(|read| read.shape).filter(|shape| !shape.sees_all());

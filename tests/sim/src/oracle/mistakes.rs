@@ -82,6 +82,7 @@ fn of_write(case: &Case, steps: &[Step], step: &Step, call: Option<Call>) -> Vec
     let changes_type = step.has(|write| matches!(write, Write::SetAsRead(_)));
     let puts_another_type =
         step.read.is_some() && !reads(Shape::Row) && step.has(|write| matches!(write, Write::Put(_)));
+    let puts_back = step.has(|write| matches!(write, Write::PutBack));
     let raises =
         |write: &Write| matches!(write, Write::Edit(edits) if edits.iter().any(|(field, _)| *field == Field::Changes));
     let is_raised = case.guarded_by.is_none() || steps.iter().any(|step| step.has(raises));
@@ -92,12 +93,14 @@ fn of_write(case: &Case, steps: &[Step], step: &Step, call: Option<Call>) -> Vec
     vec![
         (PARENT_NOT_RAISED, step.place.is_line() && step.writes() && !is_raised),
         // Every such put rounds the rate, which is reported after a read without a list of fields.
-        (PUT_CHANGES_TYPE, puts && sees_all || changes_type),
-        (PUT_ERASES, puts && step.is_sdk && lacks_fields || puts_another_type),
+        (PUT_CHANGES_TYPE, puts && step.is_sdk && sees_all || changes_type),
+        (PUT_ERASES, step.is_sdk && (puts && lacks_fields || puts_another_type)),
         (
             UNGUARDED_PUT,
             puts && sees_all
-                || puts
+                || puts_another_type && !step.is_sdk
+                || puts_back && step.place == Place::AllLines
+                || (puts || puts_back)
                     && is_unguarded
                     && !step.read.is_some_and(|read| case.remembers(read.method) && step.place != Place::AllLines),
         ),

@@ -40,6 +40,8 @@ pub(super) enum Cause {
     Handler,
     /// A condition or a floor is false.
     False(OnFalse),
+    /// A write would create its item without `or_create`. Every false condition outranks that.
+    MissingItem,
     /// A write adds to something that is no number.
     OtherType,
     TooLarge,
@@ -121,6 +123,15 @@ impl<'a> PlainLoop<'a> {
                 Change::AddCents(_) | Change::Set(_) | Change::SetAsRead(_) | Change::Remove => {}
             }
         }
+        let has = |kind: fn(&Condition) -> bool| conditions.iter().any(kind);
+        let creates = matches!(action, Action::Update(changes) if changes.iter().any(|(_, change)| !matches!(change, Change::Remove)));
+        if item.is_none()
+            && creates
+            && has(|each| matches!(each, Condition::Implied))
+            && !has(|each| matches!(each, Condition::Absent))
+        {
+            invalid = Some(Cause::MissingItem);
+        }
         if is_true { invalid } else { Some(Cause::False(*on_false)) }
     }
 
@@ -177,6 +188,7 @@ fn holds(condition: Condition, item: Option<&Attributes>) -> bool {
     let value = |field: Field| item.and_then(|item| item.get(&field.name())).filter(|value| !value.is_null());
     let number = |field| value(field).and_then(Value::as_i64);
     match condition {
+        Condition::Implied => true,
         Condition::Exists => item.is_some(),
         Condition::Absent => item.is_none(),
         Condition::IsSome(field) => value(field).is_some(),

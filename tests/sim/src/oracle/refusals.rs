@@ -49,7 +49,10 @@ impl Refusal {
         if state.commits < self.after_commits || state.until < self.started_at || self.decided_at < state.since {
             return false;
         }
-        let Err(causes) = state.plain.effects(self.task) else { return false };
+        let Err(mut causes) = state.plain.effects(self.task) else { return false };
+        if causes.iter().any(|cause| matches!(cause, Cause::False(_))) {
+            causes.retain(|cause| *cause != Cause::MissingItem);
+        }
         let is_stale = |cause: &Cause| *cause == Cause::False(OnFalse::Stale);
         let fits = match self.verdict {
             // Only DynamoDB knows the size of an item, so a condition that is false on a copy can come first.

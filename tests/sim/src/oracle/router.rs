@@ -42,7 +42,7 @@ pub(super) async fn send(world: Arc<World>, case: Arc<Case>, task: Task) {
 async fn route(commit: Commit, outer: Reads, app: Arc<App>, task: Task) -> Response {
     let add = |transaction: Transaction, effect| match effect {
         Effect::Write { key, action, is_sdk: true, .. } => transaction.write(sdk_write(key, action)),
-        Effect::Write { key, action, .. } => transaction.apply(typed_write(&app, key, action)),
+        Effect::Write { key, action, .. } => transaction.apply(typed_write(&app, key, action, Vec::new())),
         Effect::Emit(note) => transaction.emit(note),
         Effect::Schedule { name, due: Some(due), note } => transaction.schedule(name, due, note),
         Effect::Schedule { name, due: None, note } => transaction.schedule(name, DELAY, note),

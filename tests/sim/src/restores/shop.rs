@@ -81,7 +81,7 @@ pub(super) fn fills_stock(fact: &Fact) -> bool {
 }
 
 pub(super) fn count<E: Event + AsRef<Fact>>(event: &Message<E>) -> Effects {
-    Effects::new().apply(table().item(counter_id(E::TYPE, E::as_ref(event))).add("n", 1))
+    Effects::new().apply(table().item(counter_id(E::TYPE, E::as_ref(event))).add("n", 1).or_create())
 }
 
 /// Returns the data for an event of the shop, which every topic and handler accepts.
@@ -108,9 +108,9 @@ async fn join<E: Event + AsRef<Fact>>(event: Message<E>, reads: Reads, app: App)
     let fact = E::as_ref(&event);
     let saga = format!("saga/{}", fact.name);
     let Row { n } = reads.get_item(&table(), &saga).await?.unwrap_or_default();
-    let mut effects = count(&event).apply(table().item(&saga).set("n", n + 1));
+    let mut effects = count(&event).apply(table().item(&saga).set("n", n + 1).or_create());
     if E::TYPE != OrderPlaced::TYPE && fills_stock(fact) {
-        effects = effects.apply(table().item(stock_id(&fact.account)).add("n", 1));
+        effects = effects.apply(table().item(stock_id(&fact.account)).add("n", 1).or_create());
     }
     if E::TYPE == OrderPlaced::TYPE && fact.name == beats::FIRST_ORDER {
         effects = beats::set_next(effects, &app.world, 0, app.world.time_at(0));

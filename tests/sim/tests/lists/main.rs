@@ -76,7 +76,7 @@ fn row(sk: impl ToString, slot: usize) -> Row {
 }
 
 fn raise() -> Write {
-    cars().item("c").add("changes", 1)
+    cars().item("c").add("changes", 1).or_create()
 }
 
 async fn list(reads: &Reads, rows: &Table) -> Result<Vec<Row>, HandlerError> {

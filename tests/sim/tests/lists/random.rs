@@ -81,7 +81,7 @@ impl Program {
 
     async fn writes(self: Arc<Self>, number: usize, reads: Reads) -> Result<Vec<Write>, HandlerError> {
         let Task { kind, table, pause } = self.tasks[number];
-        let (rows, parent) = (&self.rows[table], self.parents.item(&self.parent));
+        let (rows, parent) = (&self.rows[table], self.parents.item(&self.parent).or_create());
         let listed = match kind {
             Kind::BlindInsert | Kind::BlindMove => &[],
             Kind::DeleteParent => &self.rows[..],
@@ -95,7 +95,8 @@ impl Program {
             sleep(ms(pause)).await;
         }
 
-        let record = Table::new("effects", ["id"]).item(number.to_string()).add("times", 1).set("saw", &saw);
+        let record =
+            Table::new("effects", ["id"]).item(number.to_string()).add("times", 1).set("saw", &saw).or_create();
         let chosen = saw.get(rows.name()).and_then(|rows| rows.get(number % rows.len().max(1)));
         let write = match (kind, chosen) {
             (Kind::DeleteParent, _) => {
@@ -104,9 +105,9 @@ impl Program {
                 return Ok([record, parent.delete()].into_iter().chain(deletes).collect());
             }
             (Kind::OnlyList, _) => return Ok(vec![record]),
-            (Kind::Move, Some(row)) => rows.item(row).set("slot", number),
+            (Kind::Move, Some(row)) => rows.item(row).set("slot", number).or_create(),
             (Kind::Delete, Some(row)) => rows.item(row).delete(),
-            (Kind::BlindMove, _) => rows.item(("c", "moving")).set("slot", number),
+            (Kind::BlindMove, _) => rows.item(("c", "moving")).set("slot", number).or_create(),
             _ => rows.insert(row(format!("new-{number}"), number)),
         };
         Ok(vec![record, write, parent.add("changes", 1)])
@@ -130,7 +131,7 @@ fn wrong_list(seed: u64, setup: Setup, waits: Waits) -> Option<String> {
             actions.iter().map(late).collect()
         }));
         let first = program.rows.iter().map(|rows| rows.insert(row("first", JOBS)));
-        let first = Vec::from_iter(first.chain([program.parents.item(&program.parent).add("changes", 1)]));
+        let first = Vec::from_iter(first.chain([program.parents.item(&program.parent).add("changes", 1).or_create()]));
         while dynamodb.tables().items("bookings").is_empty() {
             _ = outbox(&dynamodb).commit(transaction(first.clone())).await;
         }

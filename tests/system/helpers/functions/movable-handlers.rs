@@ -40,7 +40,7 @@ fn consumer(env: &Env) -> impl Function {
 
 async fn charge(order: Message<OrderPlaced>, accounts: Table) -> Result<Effects, HandlerError> {
     let debit = accounts.item(&order.account_id).subtract("balance_cents", order.amount_cents);
-    Ok(Effects::new().apply(debit.set("last_order", &order.order_id)))
+    Ok(Effects::new().apply(debit.set("last_order", &order.order_id).or_create()))
 }
 
 /// Rejects the orders that `REJECTED` lists.
@@ -57,7 +57,7 @@ async fn charge_in_sequence(order: Message<OrderPlaced>, accounts: Table) -> Res
 
 async fn refund(order: Message<OrderRefunded>, accounts: Table) -> Result<Effects, HandlerError> {
     let credit = accounts.item(&order.account_id).add("balance_cents", order.amount_cents);
-    Ok(Effects::new().apply(credit.set("last_order", &order.order_id)))
+    Ok(Effects::new().apply(credit.set("last_order", &order.order_id).or_create()))
 }
 
 async fn capture(payment: Message<PaymentDue>) -> Result<HttpCall, HandlerError> {

@@ -91,6 +91,7 @@ tokio::task_local! {
     pub(super) static COMMIT_HAS_KEY: bool;
 }
 
+const CONFLICTS: &str = "the request conflicts with the stored data";
 const OUTCOME_UNKNOWN: &str = "it is unknown whether the request was carried out; check that before you repeat it";
 pub(super) const NOT_STORED: &str = "this request was already answered, but its response can have a secret and was not stored; \
     a new Idempotency-Key would carry out the request again";
@@ -203,9 +204,8 @@ impl ApiError {
             CommitError::RequestInProgress => {
                 Self::of(409, Kind::InProgress, "this request is in progress; send it again")
             }
-            CommitError::ConditionFailed { .. } => {
-                Self::of(409, Kind::ConditionFailed, "the request conflicts with the stored data")
-            }
+            CommitError::ConditionFailed { .. } => Self::of(409, Kind::ConditionFailed, CONFLICTS),
+            CommitError::MissingItem { .. } => failed(409, Kind::ConditionFailed, CONFLICTS),
             CommitError::Invalid(_) | CommitError::Rejected(_) if !error.needs_deployment() => failed(
                 422,
                 Kind::NotStorable,
@@ -260,7 +260,9 @@ impl axum::response::IntoResponse for ApiError {
         }
         match &cause {
             Some(error) if kind == Kind::InvalidValue => tracing::info!(status, error, "the request was refused"),
-            Some(error) if kind == Kind::OtherCredentials => tracing::warn!(status, error, "the request was refused"),
+            Some(error) if matches!(kind, Kind::OtherCredentials | Kind::ConditionFailed) => {
+                tracing::warn!(status, error, "the request was refused")
+            }
             Some(error) => tracing::error!(status, error, "the request failed"),
             None => {}
         }

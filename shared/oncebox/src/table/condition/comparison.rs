@@ -59,6 +59,10 @@ pub(in crate::table) fn conditions(
             _ => vec![Condition::Decimal { operator, number, text: None }],
         });
     }
+    // Older mappers of Java and .NET store a boolean as a number.
+    if let (AttributeValue::Bool(flag), "=" | "<>") = (&value, operator) {
+        return Ok(in_any_form(operator, [value.clone(), AttributeValue::N(u8::from(*flag).to_string())]));
+    }
     if matches!(operator, "=" | "<>") || value.is_s() || value.is_n() || value.is_b() {
         Ok(vec![Condition::Compare(operator, value)])
     } else if value.is_null() {

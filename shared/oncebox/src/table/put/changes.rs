@@ -8,6 +8,7 @@ use aws_sdk_dynamodb::types::AttributeValue::{self, M};
 use super::members::Probe;
 use super::merge::{Merge, Merged};
 use super::read_back::{ReadBack, Repaired};
+use crate::guard::read_log::{self, Source};
 use crate::guard::{Guard, Seen};
 use crate::mistakes::Mistake;
 use crate::store::Item;
@@ -20,15 +21,22 @@ use crate::telemetry::redacted_name;
 /// More changes would not fit into an update expression. Their guard does not fit either, which stops the put.
 const MAX_CHANGES: usize = 200;
 
-/// Returns the edits that a put makes, or `None` if it must replace its item.
+/// Returns the edits that a put makes, or `None` if it writes its whole item. It reports a put that does not follow a read of its type.
 pub(in crate::table) fn changes(
     address: Address<'_>,
     put: &Item,
     row: &RowType,
     seen: &Seen,
-    guard: &mut Guard,
+    guard: Option<&mut Guard>,
 ) -> Option<Vec<(String, Edit)>> {
-    let sighting = seen.received(address).find(|read| (read.type_name)() == (row.name)())?;
+    let Some(sighting) = seen.received(address).find(|read| (read.type_name)() == (row.name)()) else {
+        // A read by the table's ARN is another mistake.
+        if !seen.may_include(address) {
+            report_unread(address, row, seen);
+        }
+        return None;
+    };
+    let guard = guard?;
     let stored = &*sighting.own_item()?;
     let read = (row.reread)(stored)?;
     // Most items have nothing that their type would write differently.
@@ -54,6 +62,20 @@ pub(in crate::table) fn changes(
     (edits.len() <= MAX_CHANGES).then_some(edits)
 }
 
+fn report_unread(address: Address<'_>, row: &RowType, seen: &Seen) {
+    let read = match (seen.received(address).next(), read_log::find(address, |_| true)) {
+        (Some(read), _) => &format!("has read it as {}", (read.type_name)()),
+        (None, Some(Source::Index)) => "has read it only through an index",
+        (None, Some(Source::Run | Source::NoRun)) => "has not read it with the Reads of this commit",
+        (None, None) => "has not read it",
+    };
+    Mistake::UnguardedPut.report(format_args!(
+        "a put of {} to {} would erase the rest of its item, because the code {read}",
+        (row.name)(),
+        address.table
+    ));
+}
+
 /// Returns the item after the put, and reports what that loses.
 fn merge(table: &str, stored: &Item, read: Item, put: &Item, reread: fn(&Item) -> Option<Item>) -> Item {
     let (stored, read, new) = (&M(stored.clone()), &M(read), &M(put.clone()));
@@ -71,9 +93,9 @@ fn merge(table: &str, stored: &Item, read: Item, put: &Item, reread: fn(&Item) -
     let Merged { item, unclear } = merged;
     if let Some(field) = unclear {
         Mistake::PutErasesAttribute.report(format_args!(
-            "a put to {table} changes or replaces a member of a list, or moves a value, and would erase its {} or give it to \
-             another one, because the type lacks or hides that field. Give the member's struct a plain field, or keep all others in a \
-             #[serde(flatten)] map",
+            "a put to {table} edits, replaces or moves a value whose stored field {} its type lacks or hides, so that field could be \
+             erased or given to another value. If the struct lacks the field, add #[serde(flatten)] rest: Rest to it. If it skips or \
+             masks the field, store it plainly, and use another struct for responses",
             redacted_name(&field)
         ));
     }

@@ -112,6 +112,28 @@ pub(super) fn unpaired(places: &[Option<usize>], count: usize) -> Vec<usize> {
     (0..count).filter(|at| !taken.contains(at)).collect()
 }
 
+/// Returns the places of all members that equal one which is `gone`, and whose nearest remaining neighbour equals it too.
+pub(super) fn equal_neighbours(old: &[AttributeValue], gone: &[usize]) -> Vec<usize> {
+    if gone.is_empty() {
+        return Vec::new();
+    }
+    let contents = Vec::from_iter(old.iter().map(content).enumerate());
+    let (gone, mut doubled) = (HashSet::<&usize>::from_iter(gone), HashSet::new());
+    let mut sweep = |members: &mut dyn Iterator<Item = &(usize, u64)>| {
+        let mut neighbour = None;
+        for (at, content) in members {
+            if !gone.contains(at) {
+                neighbour = Some(*content);
+            } else if neighbour == Some(*content) {
+                doubled.insert(*content);
+            }
+        }
+    };
+    sweep(&mut contents.iter());
+    sweep(&mut contents.iter().rev());
+    contents.into_iter().filter(|(_, content)| doubled.contains(content)).map(|(at, _)| at).collect()
+}
+
 /// Gives the members of `new` without a place those of the members that are `gone`. Each prefers the one with which alone it shares
 /// the most values. No field moves with a place, but only the stored form of a value that is equal in both.
 pub(super) fn pair_edited(

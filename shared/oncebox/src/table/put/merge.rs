@@ -10,10 +10,10 @@ use std::collections::{BTreeSet, HashMap};
 
 use aws_sdk_dynamodb::types::AttributeValue::{self, B, Bool, Bs, L, M, N, Ns, S, Ss};
 
-use super::hidden::Hidden;
-use super::members::{self, Origins, Probe, is_same_content, members_of, of_member};
+use super::members::{self, Origins, Probe, content, is_same_content, members_of, of_member};
 use super::moves::{Moves, Taken};
-use super::names::{Names, StoredName, of_field};
+use super::names::{StoredName, of_field};
+use super::unseen::{Found, Unseen};
 use crate::store::Item;
 use crate::store::item_id::is_equal;
 use crate::table::value::attribute::numeric;
@@ -21,25 +21,20 @@ use crate::table::value::attribute::numeric;
 /// One attempt to merge an item.
 #[derive(Default)]
 pub(super) struct Merge {
-    /// Whether the type is asked what it makes of each member of a list, which takes a parse for each.
-    asks_members: bool,
-    names: Names,
-    /// Whether the type writes a field that it has left out, by the field's name and the names beside it.
-    written_fields: HashMap<(String, BTreeSet<String>), bool>,
-    hidden: Hidden,
+    unseen: Unseen,
     moves: Moves,
     unclear: Option<String>,
 }
 
 pub(super) struct Merged {
     pub(super) item: AttributeValue,
-    /// A field that the type lacks, in a value that the code has edited, moved or replaced. The item may no longer have it.
+    /// A field that the type does not show, in a value that the code has edited, moved or replaced. The item may no longer have it.
     pub(super) unclear: Option<String>,
 }
 
 impl Merge {
     pub(super) fn asking_members() -> Self {
-        Self { asks_members: true, ..Self::default() }
+        Self { unseen: Unseen::asking_members(), ..Self::default() }
     }
 
     pub(super) fn item(
@@ -56,7 +51,6 @@ impl Merge {
         if self.moves.begin_second_pass() {
             self.unclear = None;
             item = self.fields(stored, read, new, probe);
-            self.unclear = self.unclear.or_else(|| self.moves.field_of_edited());
         }
         Merged { item: M(item), unclear: self.unclear }
     }
@@ -72,14 +66,14 @@ impl Merge {
             return stored.clone();
         }
         if stored == read && !(stored.is_m() || stored.is_l()) {
-            return self.new_value(new);
+            return self.new_value(new, probe);
         }
         if let (M(stored), M(read), M(new)) = (stored, read, new) {
             return M(self.fields(stored, read, new, probe));
         }
         let [Some(of_stored), Some(of_read), Some(of_new)] = [stored, read, new].map(members_of) else {
             self.take(stored, read, false, probe);
-            return in_stored_kind(stored, read, new).unwrap_or_else(|| self.new_value(new));
+            return in_stored_kind(stored, read, new).unwrap_or_else(|| self.new_value(new, probe));
         };
         let members = self.members(&of_stored, &of_read, &of_new, probe);
         // Serde has no sets, so a type writes one as a list unless its field is marked.
@@ -88,7 +82,7 @@ impl Merge {
     }
 
     fn fields(&mut self, stored: &Item, read: &Item, new: &Item, probe: Probe<'_>) -> Item {
-        let other_names = self.names.find(stored, read, new, probe);
+        let other_names = self.unseen.names.find(stored, read, new, probe);
         let mut merged = stored.clone();
         for (name, read) in read.iter().filter(|(name, _)| !new.contains_key(*name)) {
             let place = other_names.get(name).map_or(name, StoredName::name);
@@ -98,10 +92,16 @@ impl Merge {
         }
         for (name, new) in new {
             let place = other_names.get(name).map_or(name, StoredName::name);
+            let probe = &of_field(stored, place, name, probe);
             let value = match (stored.get(place), read.get(name)) {
-                (Some(old), Some(read)) => self.value(old, read, new, &of_field(stored, place, name, probe)),
+                (Some(old), Some(read)) => {
+                    if read.is_m() && read != new {
+                        self.unclear = self.unclear.take().or_else(|| self.moves.assigned_as(new));
+                    }
+                    self.value(old, read, new, probe)
+                }
                 (None, Some(read)) if read.is_null() && new.is_null() => continue,
-                _ => self.new_value(new),
+                _ => self.new_value(new, probe),
             };
             if let Some(StoredName::Alias(alias)) = other_names.get(name) {
                 merged.remove(alias);
@@ -120,7 +120,7 @@ impl Merge {
         new: &[AttributeValue],
         probe: Probe<'_>,
     ) -> Vec<AttributeValue> {
-        let Origins { of_read, unread } = Origins::find(stored, read, self.asks_members, probe);
+        let Origins { of_read, unread } = Origins::find(stored, read, self.unseen.asks_members, probe);
         let probe = &of_member(probe);
         let origin = |at: usize| Some((*of_read.get(at)?.first()?, read.get(at)?));
 
@@ -131,19 +131,22 @@ impl Merge {
         }
         let gone = members::unpaired(&places, read.len());
 
-        let mut unknown = None;
+        let mut unseen = None;
         for (old, read) in gone.iter().filter_map(|at| origin(*at)) {
-            if let Some(field) = self.unknown_field(old, read, probe) {
-                self.moves.note_removed(read, &field);
-                unknown.get_or_insert(field);
-            }
+            let found = self.unseen.find(old, read, probe);
+            found.first().into_iter().for_each(|first| self.moves.note_removed(old, read, &first.name));
+            unseen = unseen.or(found.into_iter().find(|found| !found.is_variant));
         }
         // Nothing tells an edit of such a member from its replacement, even if a copy of it is in another list.
         if places.iter().filter(|place| place.is_none()).count() > arrived.len() {
-            match unknown {
-                Some(field) => self.unclear = Some(field),
+            match unseen {
+                Some(found) => self.unclear = Some(found.name),
                 None => members::pair_edited(&mut places, read, &gone, new),
             }
+        }
+        if read.len() != new.len() {
+            let twins = members::equal_neighbours(read, &gone).into_iter().filter_map(origin);
+            self.unclear = self.unclear.take().or_else(|| self.difference(twins, probe));
         }
 
         for (old, read) in members::unpaired(&places, read.len()).into_iter().filter_map(origin) {
@@ -161,15 +164,11 @@ impl Merge {
                 Some((olds, read)) => {
                     // A member that is stored twice stays so, unless the code has changed it.
                     let count = if olds.len() > 1 && is_same_content(Some(read), Some(new)) { olds.len() } else { 1 };
-                    if let Some(old) = olds.first().filter(|_| may_be_replaced(read, new)) {
-                        self.unclear = self.unclear.take().or_else(|| self.hidden.field(old, read, probe));
-                    }
                     merged.extend(olds.iter().take(count).map(|old| self.value(old, read, new, probe)));
                 }
                 None => {
-                    self.moves.note_added(new);
                     let in_kind = origin(0).and_then(|(old, read)| in_stored_kind(old, read, new));
-                    merged.push(in_kind.unwrap_or_else(|| self.new_value(new)));
+                    merged.push(in_kind.unwrap_or_else(|| self.new_value(new, probe)));
                 }
             }
         }
@@ -179,12 +178,29 @@ impl Merge {
         merged
     }
 
+    /// Returns an unseen field in which members differ that read as equal. Nothing tells which of them the code has removed.
+    fn difference<'a>(
+        &mut self,
+        members: impl Iterator<Item = (&'a AttributeValue, &'a AttributeValue)>,
+        probe: Probe<'_>,
+    ) -> Option<String> {
+        let mut of_previous = HashMap::<u64, Vec<Found>>::new();
+        for (old, read) in members {
+            let found = self.unseen.find(old, read, probe);
+            if let Some(previous) = of_previous.get(&content(read)).filter(|previous| **previous != found) {
+                return found.iter().chain(previous).next().map(|found| found.name.clone());
+            }
+            of_previous.insert(content(read), found);
+        }
+        None
+    }
+
     /// Notes that a value has left its place.
     ///
     /// An equal member of another list counts as the same value. An equal value under another key or field may be a new one.
     fn take(&mut self, stored: &AttributeValue, read: &AttributeValue, is_member: bool, probe: Probe<'_>) {
         if stored != read && (is_member || stored.is_m()) {
-            let unclear = if is_member { None } else { self.unknown_field(stored, read, probe) };
+            let unclear = if is_member { None } else { self.unseen.field(stored, read, probe) };
             self.moves.note_taken(Taken { stored: stored.clone(), read: read.clone(), unclear });
         }
         self.take_members(stored, read, probe);
@@ -200,7 +216,7 @@ impl Merge {
                 }
             }
             (L(members), L(read)) => {
-                let origins = Origins::find(members, read, self.asks_members, probe).of_read;
+                let origins = Origins::find(members, read, self.unseen.asks_members, probe).of_read;
                 let probe = &of_member(probe);
                 for (old, read) in origins.iter().zip(read).filter_map(|(olds, read)| Some((olds.first()?, read))) {
                     self.take(old, read, true, probe);
@@ -219,60 +235,22 @@ impl Merge {
     }
 
     /// Returns a value for a place that had none.
-    fn new_value(&mut self, new: &AttributeValue) -> AttributeValue {
+    fn new_value(&mut self, new: &AttributeValue, probe: Probe<'_>) -> AttributeValue {
         match new {
-            M(fields) => self
-                .moved(new)
-                .unwrap_or_else(|| M(fields.iter().map(|(name, new)| (name.clone(), self.new_value(new))).collect())),
-            L(members) => L(members.iter().map(|new| self.moved(new).unwrap_or_else(|| self.new_value(new))).collect()),
+            M(fields) => self.moved(new).unwrap_or_else(|| {
+                self.unclear = self.unclear.take().or_else(|| self.moves.edited_into(new, probe));
+                let field = |(name, new): (&String, _)| {
+                    (name.clone(), self.new_value(new, &of_field(fields, name, name, probe)))
+                };
+                M(fields.iter().map(field).collect())
+            }),
+            L(members) => {
+                let member = |new| self.moved(new).unwrap_or_else(|| self.new_value(new, &of_member(probe)));
+                L(members.iter().map(member).collect())
+            }
             _ => new.clone(),
         }
     }
-
-    /// Returns the name of a field with data that a stored value has, and its type lacks.
-    fn unknown_field(&mut self, stored: &AttributeValue, read: &AttributeValue, probe: Probe<'_>) -> Option<String> {
-        match (stored, read) {
-            _ if stored == read => None,
-            (M(stored), M(read)) => {
-                let other_names = self.names.find(stored, read, read, probe);
-                let names = HashMap::<_, _>::from_iter(other_names.iter().map(|(name, place)| (place.name(), name)));
-                let unknown = stored.iter().filter_map(|(place, old)| {
-                    let name = names.get(place).copied().unwrap_or(place);
-                    let probe = &of_field(stored, place, name, probe);
-                    match read.get(name) {
-                        Some(read) => self.unknown_field(old, read, probe),
-                        None => (!is_empty(old) && !self.writes_field(name, old, read, probe)).then(|| name.clone()),
-                    }
-                });
-                unknown.min()
-            }
-            (L(stored), L(read)) => {
-                let origins = Origins::find(stored, read, self.asks_members, probe).of_read;
-                let probe = &of_member(probe);
-                origins.iter().zip(read).find_map(|(olds, read)| self.unknown_field(olds.first()?, read, probe))
-            }
-            _ => None,
-        }
-    }
-
-    /// Returns whether a type has left a field out only because of its value, as with `skip_serializing_if`.
-    fn writes_field(&mut self, name: &str, stored: &AttributeValue, beside: &Item, probe: Probe<'_>) -> bool {
-        let other = match stored {
-            Bool(flag) => Bool(!flag),
-            N(digits) => N(if digits == "1" { "2" } else { "1" }.to_owned()),
-            S(text) => S(format!("{text}1")),
-            _ => return false,
-        };
-        let question = (name.to_owned(), beside.keys().cloned().collect());
-        *self.written_fields.entry(question).or_insert_with(|| probe(other).is_some())
-    }
-}
-
-/// Returns whether several fields of a member have changed. A change of one field is an edit.
-fn may_be_replaced(read: &AttributeValue, new: &AttributeValue) -> bool {
-    let (M(read), M(new)) = (read, new) else { return false };
-    let names = read.keys().chain(new.keys().filter(|name| !read.contains_key(*name)));
-    names.filter(|name| !is_same_content(read.get(*name), new.get(*name))).nth(1).is_some()
 }
 
 /// Gives a value the stored kind that its type has turned into another one.
@@ -280,16 +258,13 @@ fn in_stored_kind(stored: &AttributeValue, read: &AttributeValue, new: &Attribut
     match (stored, read, new) {
         // DynamoDB would drop a leading zero, which JSON's numbers cannot have.
         (N(_), S(_), S(text)) => text.parse::<serde_json::Number>().ok().and(numeric(new)).map(|_| N(text.clone())),
+        (N(_), Bool(_), Bool(flag)) => Some(N(u8::from(*flag).to_string())),
         (B(_), L(_), L(bytes)) => {
             let bytes: Option<Vec<u8>> = bytes.iter().map(|byte| byte.as_n().ok()?.parse().ok()).collect();
             bytes.map(|bytes| B(bytes.into()))
         }
         _ => None,
     }
-}
-
-fn is_empty(value: &AttributeValue) -> bool {
-    value.is_null() || value.as_l().is_ok_and(Vec::is_empty) || value.as_m().is_ok_and(Item::is_empty)
 }
 
 /// Returns the members as a set of the same kind as `kind`, if that is one, and DynamoDB can store them so.

@@ -1,7 +1,6 @@
 //! Turns a put into an update of what the code has changed. `changes` is the entry, and `merge` does most of the work.
 
 pub(super) mod changes;
-mod hidden;
 mod members;
 mod merge;
 mod moves;

@@ -2,18 +2,27 @@
 //!
 //! A first pass of the merge notes what has left its place, and what has arrived in a new one. A second pass matches them.
 
-use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use aws_sdk_dynamodb::types::AttributeValue;
 
-use super::members::content;
+use super::members::{Probe, content, names_of};
 
 /// A value that has left its place, and whose stored form differs from what its type writes.
 pub(super) struct Taken {
     pub(super) stored: AttributeValue,
     pub(super) read: AttributeValue,
-    /// A field that the type lacks, if an equal value elsewhere need not be this one.
+    /// A field that the type does not show, if an equal value elsewhere need not be this one.
     pub(super) unclear: Option<String>,
+}
+
+/// A member that has left its list with a value that its type does not show.
+struct Removed {
+    stored: AttributeValue,
+    /// The hashes of what the type writes, and of the names of those fields.
+    read: u64,
+    names: u64,
+    unseen: String,
 }
 
 #[derive(Default)]
@@ -22,16 +31,17 @@ pub(super) struct Moves {
     /// The key is the hash of `Taken::read`.
     taken: HashMap<u64, VecDeque<Taken>>,
     arrived: HashSet<u64>,
-    /// The unknown field of each removed member of a list. The key has the names of the member's known fields.
-    removed: HashMap<BTreeSet<String>, String>,
-    /// The names of the fields of each new member of a list.
-    added: HashSet<BTreeSet<String>>,
+    /// In the second pass, only those that have arrived nowhere unchanged.
+    removed: Vec<Removed>,
+    /// The hashes of the names of the new structs whose type was asked. Structs with the same names share the answer.
+    asked: HashSet<u64>,
 }
 
 impl Moves {
     /// Returns whether a second pass is needed.
     pub(super) fn begin_second_pass(&mut self) -> bool {
         self.is_second_pass = true;
+        self.removed.retain(|member| !self.arrived.contains(&member.read));
         !self.taken.is_empty()
     }
 
@@ -50,21 +60,30 @@ impl Moves {
         None
     }
 
-    pub(super) fn note_removed(&mut self, member: &AttributeValue, unknown_field: &str) {
-        let names = self.names_of(member).filter(|_| !self.arrived.contains(&content(member)));
-        self.removed.extend(names.map(|names| (names, unknown_field.to_owned())));
+    pub(super) fn note_removed(&mut self, stored: &AttributeValue, read: &AttributeValue, unseen: &str) {
+        if let Some(fields) = read.as_m().ok().filter(|_| !self.is_second_pass) {
+            let (read, names) = (content(read), names_of(fields));
+            self.removed.push(Removed { stored: stored.clone(), read, names, unseen: unseen.to_owned() });
+        }
     }
 
-    pub(super) fn note_added(&mut self, member: &AttributeValue) {
-        self.added.extend(self.names_of(member));
+    /// Returns the unseen field of a removed member that the code can have edited into a `new` struct. That is possible if the
+    /// place of that struct takes the member's type.
+    pub(super) fn edited_into(&mut self, new: &AttributeValue, probe: Probe<'_>) -> Option<String> {
+        if !self.is_second_pass || self.removed.is_empty() || !self.asked.insert(names_of(new.as_m().ok()?)) {
+            return None;
+        }
+        let kinds = BTreeMap::from_iter(self.removed.iter().map(|member| (member.names, member)));
+        let fits = |member: &&Removed| {
+            probe(member.stored.clone())
+                .is_some_and(|read| read.as_m().is_ok_and(|read| names_of(read) == member.names))
+        };
+        kinds.into_values().find(fits).map(|member| member.unseen.clone())
     }
 
-    /// Returns the unknown field of a member that the code may have edited on its way to another list.
-    pub(super) fn field_of_edited(&self) -> Option<String> {
-        self.added.iter().filter_map(|names| self.removed.get(names)).min().cloned()
-    }
-
-    fn names_of(&self, member: &AttributeValue) -> Option<BTreeSet<String>> {
-        Some(member.as_m().ok().filter(|_| self.is_second_pass)?.keys().cloned().collect())
+    /// Returns the unseen field of a removed member that the code has assigned to a struct, which keeps its own stored fields.
+    pub(super) fn assigned_as(&self, new: &AttributeValue) -> Option<String> {
+        let new = (self.is_second_pass && !self.removed.is_empty()).then(|| content(new))?;
+        self.removed.iter().find(|member| member.read == new).map(|member| member.unseen.clone())
     }
 }

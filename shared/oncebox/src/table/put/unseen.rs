@@ -16,13 +16,13 @@ use super::reading::Reading;
 use crate::store::Item;
 
 /// A stored value that its type does not show.
+#[derive(PartialEq, Eq)]
 pub(super) struct Found {
     /// The name of its field, or of its list.
     pub(super) name: String,
     /// The hash of the value.
     pub(super) content: u64,
     /// Whether it is a variant that the type reads as the one with `#[serde(other)]`. No new value has that variant.
-    #[expect(dead_code, reason = "the merge has its own search")]
     pub(super) is_variant: bool,
 }
 
@@ -50,11 +50,20 @@ enum Hidden {
 }
 
 impl Unseen {
+    pub(super) fn asking_members() -> Self {
+        Self { asks_members: true, ..Self::default() }
+    }
+
+    /// Returns the name of an unseen value that a new struct must not inherit.
+    pub(super) fn field(&mut self, stored: &AttributeValue, read: &AttributeValue, probe: Probe<'_>) -> Option<String> {
+        self.find(stored, read, probe).into_iter().find(|found| !found.is_variant).map(|found| found.name)
+    }
+
     /// Returns the unseen values in a stored one, at any depth and sorted by name.
     pub(super) fn find(&mut self, stored: &AttributeValue, read: &AttributeValue, probe: Probe<'_>) -> Vec<Found> {
         let mut found = Vec::new();
         self.value("", stored, read, probe, &mut found);
-        found.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+        found.sort_unstable_by(|one, other| (&one.name, one.content).cmp(&(&other.name, other.content)));
         found
     }
 

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use super::exact::{self, Long, is_long};
 use super::numbers::storable;
 use super::outline::Outline;
+use super::rest;
 use super::structs::to_attribute;
 use crate::event::inspect::{self, Unwritable};
 use crate::guard::UnknownVariants;
@@ -159,7 +160,10 @@ pub fn from_item<T: DeserializeOwned>(item: &Item) -> Result<T, String> {
         item.values_mut().for_each(bytes_to_lists);
         item
     });
-    let read = |long| with_lists.iter().chain([item]).find_map(|item| exact::from_item::<T>(item, long, None).ok());
+    let read = |long| {
+        let parse = |parsed| rest::reading(parsed, item, || exact::from_item::<T>(parsed, long, None).ok());
+        with_lists.iter().chain([item]).find_map(parse)
+    };
     // Serde hides the types inside a flattened struct or an enum. One that takes any text is not asking for digits.
     let attempts: &[Long] = match has_long.then(|| read(Long::OtherText).is_some()) {
         None => &[Long::Number],

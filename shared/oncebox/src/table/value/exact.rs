@@ -9,7 +9,7 @@ use std::fmt;
 
 use aws_sdk_dynamodb::types::AttributeValue;
 use bigdecimal::BigDecimal;
-use serde::de::value::{MapAccessDeserializer, SeqDeserializer, StrDeserializer};
+use serde::de::value::{BorrowedStrDeserializer, MapAccessDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer, MapAccess, Visitor};
 use serde_dynamo::Error;
 
@@ -55,6 +55,8 @@ struct Exact<'a>(Part<'a>, Mode<'a>);
 #[derive(Clone, Copy)]
 enum Part<'a> {
     Map(&'a Item),
+    /// A member of a set of numbers.
+    Number(&'a String),
     Other(&'a AttributeValue),
 }
 
@@ -68,7 +70,7 @@ fn plain(value: AttributeValue) -> serde_dynamo::Deserializer {
     serde_dynamo::Deserializer::from_attribute_value(value.into())
 }
 
-fn list<'de, V: Visitor<'de>>(values: &[AttributeValue], mode: Mode<'_>, visitor: V) -> Result<V::Value, Error> {
+fn list<'de, V: Visitor<'de>>(values: &'de [AttributeValue], mode: Mode<'de>, visitor: V) -> Result<V::Value, Error> {
     visitor.visit_seq(SeqDeserializer::new(values.iter().map(|value| Exact::new(value, mode))))
 }
 
@@ -91,6 +93,11 @@ macro_rules! methods {
             let form: fn(Long) -> Long = $form;
             let value = match part {
                 Part::Map(members) => return visitor.visit_map(MapMembers::new(members, mode)),
+                Part::Other(AttributeValue::L(values)) => return list(values, mode, visitor),
+                Part::Other(AttributeValue::Ns(texts)) => {
+                    return visitor.visit_seq(SeqDeserializer::new(texts.iter().map(|text| Self(Part::Number(text), mode))));
+                }
+                Part::Number(text) => &AttributeValue::N(text.clone()),
                 Part::Other(value) => value,
             };
             match value {
@@ -101,14 +108,10 @@ macro_rules! methods {
                     Long::OtherText if is_long(text) => visitor.visit_str("?"),
                     _ => plain(value.clone()).$method($($name,)* visitor),
                 },
-                AttributeValue::Ns(texts) => {
-                    list(&Vec::from_iter(texts.iter().cloned().map(AttributeValue::N)), mode, visitor)
-                }
                 // JSON has no bytes, so each member becomes a list of numbers.
                 AttributeValue::Bs(all) if is_json(target) => {
                     visitor.visit_seq(SeqDeserializer::new(all.iter().map(|bytes| bytes.as_ref().to_vec())))
                 }
-                AttributeValue::L(values) => list(values, mode, visitor),
                 other => plain(other.clone()).$method($($name,)* visitor),
             }
         }
@@ -120,7 +123,7 @@ macro_rules! large_integers {
     ($($method:ident => $visit:ident)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
             match self.0 {
-                Part::Other(AttributeValue::N(text) | AttributeValue::S(text)) => {
+                Part::Number(text) | Part::Other(AttributeValue::N(text) | AttributeValue::S(text)) => {
                     visitor.$visit(text.parse().map_err(serde::de::Error::custom)?)
                 }
                 _ => self.deserialize_any(visitor),
@@ -129,7 +132,7 @@ macro_rules! large_integers {
     )*};
 }
 
-impl<'de> Deserializer<'de> for Exact<'_> {
+impl<'de> Deserializer<'de> for Exact<'de> {
     type Error = Error;
 
     large_integers! { deserialize_i128 => visit_i128 deserialize_u128 => visit_u128 }
@@ -140,13 +143,23 @@ impl<'de> Deserializer<'de> for Exact<'_> {
 
     methods! {
         |_| Long::Number =>
-        deserialize_bool() deserialize_char() deserialize_identifier()
+        deserialize_char() deserialize_identifier()
         deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64()
         deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_f32() deserialize_f64()
         deserialize_unit()
         deserialize_seq() deserialize_map() deserialize_tuple(length: usize) deserialize_unit_struct(name: &'static str)
         deserialize_tuple_struct(name: &'static str, length: usize)
         deserialize_struct(name: &'static str, fields: &'static [&'static str])
+    }
+
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.0 {
+            // Older mappers of Java and .NET store a boolean as a number.
+            Part::Other(AttributeValue::N(text)) if matches!(text.as_str(), "0" | "1") => {
+                visitor.visit_bool(text == "1")
+            }
+            _ => self.deserialize_any(visitor),
+        }
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -183,12 +196,13 @@ impl<'de> Deserializer<'de> for Exact<'_> {
                 visitor.visit_enum(MapAccessDeserializer::new(MapMembers::new(members, self.1)))
             }
             Part::Map(members) => plain(AttributeValue::M(members.clone())).deserialize_enum(name, variants, visitor),
+            Part::Number(text) => plain(AttributeValue::N(text.clone())).deserialize_enum(name, variants, visitor),
             Part::Other(value) => plain(value.clone()).deserialize_enum(name, variants, visitor),
         }
     }
 }
 
-impl IntoDeserializer<'_, Error> for Exact<'_> {
+impl<'de> IntoDeserializer<'de, Error> for Exact<'de> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -208,15 +222,16 @@ impl<'a> MapMembers<'a> {
     }
 }
 
-impl<'de> MapAccess<'de> for MapMembers<'_> {
+impl<'de> MapAccess<'de> for MapMembers<'de> {
     type Error = Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Error> {
         let Some((key, value)) = self.rest.next() else { return Ok(None) };
         self.value = value;
-        if type_name::<K::Value>().ends_with("::__Field") {
-            // The derived name of a struct's field needs no map.
-            return seed.deserialize(StrDeserializer::new(key)).map(Some);
+        // Neither the derived name of a struct's field nor serde's buffer needs a map. A `Rest` needs the borrowed name.
+        let target = type_name::<K::Value>().trim_end_matches("<'_>");
+        if target.ends_with("::__Field") || target.starts_with("serde") && target.ends_with("Content") {
+            return seed.deserialize(BorrowedStrDeserializer::new(key)).map(Some);
         }
         // `serde_dynamo` parses a key that is a number only as part of a map.
         plain(AttributeValue::M([(key.clone(), AttributeValue::Null(true))].into())).deserialize_map(FirstKey(seed))

@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::numbers::storable;
+use super::rest;
 use crate::event::shape;
 use crate::store::Item;
 
@@ -27,16 +28,19 @@ pub struct NotAnItem(&'static str);
 /// # Errors
 /// Returns [`NotAnItem`] if the value is not a struct or a map, or cannot be serialised.
 pub fn to_item<T: Serialize>(value: &T) -> Result<Item, NotAnItem> {
-    let mut item: Item = serde_dynamo::to_item(value).map_err(|_| NotAnItem(type_name::<T>()))?;
-    item.values_mut().for_each(unwrap_numbers);
-    Ok(item)
+    match to_attribute(value) {
+        Some(AttributeValue::M(item)) => Ok(item),
+        _ => Err(NotAnItem(type_name::<T>())),
+    }
 }
 
 /// Converts the value of one attribute, as [`to_item`] does.
 pub(super) fn to_attribute<T: Serialize>(value: &T) -> Option<AttributeValue> {
-    let mut value = serde_dynamo::to_attribute_value(value).ok()?;
-    unwrap_numbers(&mut value);
-    Some(value)
+    rest::writing(|| {
+        let mut value = serde_dynamo::to_attribute_value(value).ok()?;
+        unwrap_numbers(&mut value);
+        Some(value)
+    })
 }
 
 /// Turns the numbers of a `serde_json::Value` into numbers. If any crate of a program turns on `arbitrary_precision`,

@@ -75,7 +75,7 @@ impl Step {
 }
 
 fn order(step: &Step) -> Write {
-    Table::new(TABLE, ["id"]).item(&step.order)
+    Table::new(TABLE, ["id"]).item(&step.order).or_create()
 }
 
 pub(super) fn outbox(database: Database, source: &str) -> Outbox {
@@ -128,10 +128,11 @@ async fn count(reads: &Reads, order: u64, id: &str) -> Result<i64, HandlerError>
 
 async fn handle(desk: Arc<Desk>, step: Message<Step>, reads: Reads) -> Result<Effects, HandlerError> {
     let number: u64 = step.order[1..].parse().unwrap();
-    let effects = Effects::new().apply(Table::new(TABLE, ["id"]).item(step.item_id()).add("n", 1));
+    let effects = Effects::new().apply(Table::new(TABLE, ["id"]).item(step.item_id()).add("n", 1).or_create());
     let write = order(&step).add(&step.counter(), 1);
     let write = if step.item_id() == "o5/Shipped" { write.set(UNTOLD, fastrand::u64(..)) } else { write };
-    let [stock, shelf, tickets] = ["stock", "shelf", "tickets"].map(|id| Table::new(TABLE, ["id"]).item(id));
+    let [stock, shelf, tickets] =
+        ["stock", "shelf", "tickets"].map(|id| Table::new(TABLE, ["id"]).item(id).or_create());
     Ok(match step.name.as_str() {
         "Opened" => {
             let deadline = step.now() + Duration::from_hours(24);

@@ -1,0 +1,150 @@
+//! A `Rest` carries the stored fields that its struct lacks, and shows them to nobody.
+
+use axum::routing::post;
+use axum::{Json, Router};
+use oncebox::dynamodb::{Item, from_item, to_item};
+use oncebox::prelude::*;
+use oncebox_testing::HttpRequest;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{With, given, items, nested, run, stored};
+
+#[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize)]
+struct Part {
+    name: String,
+    #[serde(flatten)]
+    rest: Rest,
+}
+
+#[derive(Debug, Default, Clone, Serialize, Deserialize)]
+struct Order {
+    lines: Vec<Part>,
+    saved: Vec<Part>,
+    billing: Part,
+    shipping: Part,
+}
+
+/// A part with fields of every kind that serde's buffer would change.
+fn part(name: &str, of: u8) -> Value {
+    json!({
+        "name": name,
+        "tags": {"SS": [format!("secret {of}")]},
+        "sizes": {"NS": [format!("{of}.0000000000000000000000000000000000001")]},
+        "photo": {"B": [of, 255]},
+        "weight": {"N": format!("{of}2345678901234567890123456789012345678")},
+        "deep": [{"photo": {"B": [of]}, "none": null}],
+    })
+}
+
+fn order(changes: Value) -> Item {
+    let mut order =
+        json!({"lines": [part("a", 1), part("b", 2)], "saved": [], "billing": part("c", 3), "shipping": part("d", 4)});
+    order.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    nested(order)
+}
+
+macro_rules! assert_changes {
+    (|$order:ident| $change:expr, $after:tt) => {
+        let put = |mut row: With<Order>| {
+            let $order = &mut row.field;
+            $change;
+            items().put(row)
+        };
+        assert_eq!(run(&order(json!({})), put), Ok(order(json!($after))));
+    };
+}
+
+#[test]
+fn the_fields_follow_an_edit_a_swap_a_move_and_a_copy() {
+    assert_changes!(|order| order.lines[0].name = "x".into(), {"lines": [part("x", 1), part("b", 2)]});
+    assert_changes!(
+        |order| std::mem::swap(&mut order.billing, &mut order.shipping),
+        {"billing": part("d", 4), "shipping": part("c", 3)}
+    );
+    assert_changes!(
+        |order| order.saved.push(Part { name: "x".into(), ..order.lines.remove(0) }),
+        {"lines": [part("b", 2)], "saved": [part("x", 1)]}
+    );
+    assert_changes!(
+        |order| order.lines.push(order.lines[0].clone()),
+        {"lines": [part("a", 1), part("b", 2), part("a", 1)]}
+    );
+}
+
+#[test]
+fn a_new_value_has_none_of_the_fields() {
+    assert_changes!(|order| order.billing = Part { name: "x".into(), rest: Rest::default() }, {"billing": {"name": "x"}});
+    assert_changes!(|order| order.lines[0] = Part::default(), {"lines": [{"name": ""}, part("b", 2)]});
+
+    let set_new = |_: With<Part>| items().item("a").set("field", Part::default());
+    assert_eq!(run(&nested(part("a", 1)), set_new), Ok(nested(json!({"name": ""}))));
+    let set_edited = |row: With<Part>| items().item("a").set("field", Part { name: "x".into(), ..row.field });
+    assert_eq!(run(&nested(part("a", 1)), set_edited), Ok(nested(part("x", 1))));
+}
+
+#[test]
+fn of_two_members_that_read_as_equal_the_removed_one_goes() {
+    let remove_first = |mut row: With<Vec<Part>>| {
+        row.field.remove(0);
+        items().put(row)
+    };
+    assert_eq!(run(&nested(json!([part("a", 1), part("a", 2)])), remove_first), Ok(nested(json!([part("a", 2)]))));
+}
+
+#[test]
+fn the_fields_pass_through_the_buffer_of_an_enum_and_beside_a_respelled_time() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "kind")]
+    enum Step {
+        Due { at: jiff::Timestamp, part: Part },
+    }
+    let step = |name| nested(json!([{"kind": "Due", "at": "2027-01-10T09:30:00.000Z", "part": part(name, 1)}]));
+    let rename = |mut row: With<Vec<Step>>| {
+        row.field.iter_mut().for_each(|Step::Due { part, .. }| part.name = "x".into());
+        items().put(row)
+    };
+    assert_eq!(run(&step("a"), rename), Ok(step("x")));
+}
+
+#[test]
+fn only_an_item_has_the_fields() {
+    let item = stored(part("a", 1));
+    let read: Part = from_item(&item).unwrap();
+    assert_eq!(to_item(&read), Ok(item));
+    assert_eq!(json!(read), json!({"name": "a"}));
+    assert_eq!(format!("{read:?}"), r#"Part { name: "a", rest: Rest }"#);
+    assert_eq!(read, Part { name: "a".into(), rest: Rest::default() });
+    assert_eq!(serde_dynamo::to_item::<_, Item>(&read).unwrap(), stored(json!({"name": "a"})));
+}
+
+#[test]
+fn neither_a_response_nor_an_event_shows_the_fields_and_no_request_sets_them() {
+    #[derive(Serialize, Deserialize)]
+    struct Changed {
+        id: String,
+        order: Order,
+    }
+    oncebox::event!(Changed = "Changed", aggregate "Order", id id);
+    async fn ship_to(commit: Commit, Json(address): Json<Part>) -> axum::response::Response {
+        let ship = async |reads: Reads| {
+            let mut row: With<Order> = reads.get_item(&items(), "a").await?.unwrap();
+            row.field.shipping = address;
+            let event = Changed { id: "a".into(), order: row.field.clone() };
+            Ok((Transaction::new().apply(items().put(&row)).emit(event), Json(row.field)))
+        };
+        commit.run(ship).await
+    }
+
+    let body = json!({"name": "x", "tags": ["mine"], "$oncebox::Rest": [0, 0, 0, 0, 0, 0, 0, 0]});
+    let api = given(&order(json!({})))
+        .strict()
+        .producer_function(|env| env.router("api", Router::new().route("/", post(ship_to))))
+        .when_requested(HttpRequest::post("/", body).key("k"))
+        .then_status(200);
+    assert_eq!(api.body()["lines"], json!([{"name": "a"}, {"name": "b"}]));
+    let memory = api.kit().memory();
+    assert_eq!(memory.item("items", ["a"]), Some(order(json!({"shipping": {"name": "x"}}))));
+    let sent = format!("{:?}", [memory.items("outbox"), memory.items("inbox")]);
+    assert!(sent.contains("Changed") && !sent.contains("secret") && !sent.contains("Rest"), "{sent}");
+}
