@@ -183,20 +183,6 @@ fn a_response_that_only_resembles_a_secret_is_replayed() {
 }
 
 #[test]
-fn a_function_that_allows_a_stored_secret_does_not_start() {
-    for name in ["token-stored", "cookie-stored"] {
-        let in_code = move |env: &'static Env| {
-            env.allow_mistake(name);
-            env.router("shop", Router::new())
-        };
-        let in_setting = move || answering(given().setting("ALLOW_MISTAKES", name), SECRETS[0], GUESS);
-        for start in [catch_unwind(|| drop(given().producer_function(in_code))), catch_unwind(|| drop(in_setting()))] {
-            assert!(start.unwrap_err().downcast::<String>().unwrap().contains(".always_store_response()"));
-        }
-    }
-}
-
-#[test]
 fn a_producer_s_response_with_a_secret_is_returned_once() {
     const TOKEN: &str = r#"{"refresh_token": "S3CRET"}"#;
     let new = || IdempotentRequest::new("api", "ann", &"k".parse().unwrap(), "");

@@ -26,7 +26,7 @@ pub(crate) struct Credited {
 oncebox::event!(Credited = "Credited", aggregate "Account", id account_id);
 
 pub(crate) const TABLES: [(&str, &str); 2] = [("INBOX_TABLE", "inbox"), ("QUARANTINE_TABLE", "quarantine")];
-pub(crate) const OUTBOX: [(&str, &str); 2] =
+const OUTBOX: [(&str, &str); 2] =
     [("OUTBOX_TABLE", "outbox"), ("ROUTES", r#"{"Account": ["arn:aws:sns:eu-central-1:000000000000:accounts"]}"#)];
 pub(crate) const ACCOUNTS: [(&str, &str); 1] = [("ACCOUNTS_TABLE", "accounts")];
 

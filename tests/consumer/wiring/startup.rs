@@ -5,17 +5,14 @@ use std::process::Command;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use oncebox::config::Reader;
-use oncebox::consumer::{self, BuildError, Consumer, HandlerError};
+use oncebox::consumer::{BuildError, Consumer, HandlerError};
 use oncebox::effect::{Effects, Upsert, UpsertNext};
 use oncebox::event::Message;
 use oncebox::inbox::Retention;
-use oncebox::outbox::{self, Outbox};
 use oncebox::relay::{self, Relay};
 use oncebox_testing::{MemoryPublisher, MemoryStore, database, item};
 use oncebox_tests::Capture;
 
-use super::entry::{OUTBOX, TABLES};
 use crate::fixture::{Payment, handle};
 
 async fn write(_event: Message<Payment>) -> Result<Upsert, HandlerError> {
@@ -132,50 +129,5 @@ fn an_async_main_is_told_to_remove_its_attribute() {
         let output = command.envs(settings).output().unwrap();
         let log = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(1) && log.contains(remedy) && !log.contains("panic"), "{start}: {log}");
-    }
-}
-
-#[test]
-#[ignore = "a process of the test below"]
-fn main_with_a_setting_for_guards() {
-    let database = database(MemoryStore::new());
-    let mut settings = Reader::from_env();
-    match std::env::var("START").as_deref() {
-        Ok("env") => oncebox::run(|env| env.consumer("payments", ()).on(handle)),
-        Ok("consumer") => {
-            let builder = Consumer::new("payments", database).inbox("inbox").on(handle);
-            builder.build().unwrap_or_else(|error| panic!("{error}"));
-        }
-        Ok("outbox") => drop(Outbox::new(database, "outbox", "/test")),
-        Ok("consumer settings") => {
-            let config = consumer::Config::read(&mut settings);
-            settings.finish(config).unwrap();
-        }
-        Ok("outbox settings") => {
-            let config = outbox::Config::read(&mut settings);
-            settings.finish(config).unwrap();
-        }
-        _ => {}
-    }
-}
-
-#[test]
-fn no_main_starts_with_guards_switched_off() {
-    for start in ["env", "consumer", "outbox", "consumer settings", "outbox settings"] {
-        for (guards, is_refused) in [("off", true), ("false", true), ("on", false)] {
-            let mut command = Command::new(std::env::current_exe().unwrap());
-            command.args(["--ignored", "--nocapture", "--exact", "wiring::startup::main_with_a_setting_for_guards"]);
-            command.env_clear().envs(TABLES).envs(OUTBOX).envs([("START", start), ("GUARDS", guards)]);
-            command.envs([("EVENT_SOURCE", "/test"), ("MAX_RECEIVE_COUNT", "1000")]);
-            let output =
-                command.envs([("AWS_EC2_METADATA_DISABLED", "true"), ("AWS_REGION", "us-east-1")]).output().unwrap();
-            let log = String::from_utf8_lossy(&output.stderr);
-            let has_started = output.status.success() || log.contains("its settings are valid");
-            assert_eq!(
-                (has_started, log.contains("GUARDS is off")),
-                (!is_refused, is_refused),
-                "{start}, {guards}: {log}"
-            );
-        }
     }
 }

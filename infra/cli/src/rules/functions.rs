@@ -9,15 +9,6 @@ impl Doctor<'_> {
     pub(super) fn check_functions(&mut self) {
         let facts = self.facts;
         for function in &facts.system.functions {
-            if !function.reader().switch(Setting::Guards.name(), true) {
-                self.report(
-                    "guards",
-                    function.owner(),
-                    "it has GUARDS=off",
-                    "it does not start, or loses updates if it is older than 0.2",
-                    "change the handlers as CHANGELOG.md describes for 0.2.0, and remove the setting",
-                );
-            }
             if facts.without_logs.contains(&function.name) {
                 self.report(
                     "logs",

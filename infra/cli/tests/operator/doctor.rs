@@ -46,7 +46,6 @@ async fn the_doctor_finds_only_planted_mistakes() {
     let lambda = aws_sdk_lambda::Client::new(&config);
     for (function, setting, value) in [
         ("billing", "MAX_RECEIVE_COUNT", "999"),
-        ("billing", "GUARDS", "off"),
         ("inventory", "INBOX_WINDOW_DAYS", "14"),
         ("notification", "QUARANTINE_TABLE", ""),
     ] {
@@ -92,7 +91,6 @@ async fn the_doctor_finds_only_planted_mistakes() {
         "batch-failures",
         "dead-letter-queue",
         "dead-letter-retention",
-        "guards",
         "inbox-window",
         "logs",
         "missing-queue",

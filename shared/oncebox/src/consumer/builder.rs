@@ -19,7 +19,6 @@ use crate::dynamodb::Database;
 use crate::effect::UpsertNext;
 use crate::engine::Committer;
 use crate::event::{Envelope, Event};
-use crate::guard;
 use crate::inbox::spans::Spans;
 use crate::inbox::{InboxTable, InboxWindowTooShort, Retention, days, name_problem};
 use crate::mistakes::Mistake;
@@ -119,9 +118,6 @@ pub enum BuildError {
         /// The parts of the sum.
         window: InboxWindowTooShort,
     },
-    /// The environment of the process has `GUARDS=off`.
-    #[error("GUARDS {}", guard::setting::REFUSAL)]
-    GuardsOff,
     /// The times of [`Builder::restore_span`] cannot be those of restores.
     #[error("consumer {consumer:?}: {problem}")]
     RestoreSpan {
@@ -569,9 +565,6 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// # Errors
     /// Returns [`BuildError`] if the consumer could not work.
     pub fn build(mut self) -> Result<Consumer<S>, BuildError> {
-        if guard::setting::is_off_in_process() {
-            return Err(BuildError::GuardsOff);
-        }
         match self.mistakes().into_iter().next() {
             Some(mistake) => Err(mistake),
             None => Ok(self.finish()),

@@ -3,7 +3,6 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crate::config::Reader;
-use crate::guard;
 use crate::inbox::spans::Spans;
 use crate::inbox::{InboxTable, RaisedWindow, Retention};
 
@@ -77,7 +76,6 @@ impl Config {
     }
 
     fn read_rest(reader: &mut Reader, inbox: Option<InboxTable>) -> Self {
-        guard::setting::check(reader);
         Self {
             inbox_table: inbox.as_ref().map(|inbox| inbox.name().to_owned()),
             inbox_attributes: inbox.unwrap_or_else(|| InboxTable::new("")),

@@ -9,7 +9,6 @@ use crate::config::Reader;
 #[cfg(feature = "consumer")]
 use crate::consumer::{self, Builder, Consumer, Queue};
 use crate::dynamodb::{Database, Table};
-use crate::guard;
 #[cfg(feature = "http")]
 use crate::http::{self, HttpTransport, Provider, Transport};
 use crate::mistakes::Mistake;
@@ -71,8 +70,7 @@ pub(super) fn take_settings(settings: &mut Reader) -> Reader {
 
 impl Env {
     pub(super) fn new(mut parts: EnvParts) -> Self {
-        let mut settings = take_settings(&mut parts.settings).strict();
-        guard::setting::check(&mut settings);
+        let settings = take_settings(&mut parts.settings).strict();
         let env = Self {
             settings: settings.into(),
             parts,
@@ -196,7 +194,7 @@ impl Env {
     /// Lets this function go on after one [mistake](crate::telemetry), such as `"unchecked-read"`, in production and in tests.
     /// Call it before the rest of the wiring. The setting `ALLOW_MISTAKES` does the same for a list of names.
     pub fn allow_mistake(&self, name: &str) {
-        match Mistake::removed_in(name).or_else(|| Mistake::problem_of(name)) {
+        match Mistake::problem_of(name) {
             Some(problem) => self.report("allow_mistake", problem),
             None => self.parts.database.reporter.allow(name),
         }
@@ -206,9 +204,7 @@ impl Env {
     fn allow_mistakes_of_setting(&self) {
         let Some(list) = self.optional(ALLOW_MISTAKES) else { return };
         self.parts.database.reporter.allow(&list);
-        if let Some(problem) = Mistake::removed_in(&list) {
-            self.report(ALLOW_MISTAKES, problem);
-        } else if let Some(problem) = Mistake::problem_of(&list) {
+        if let Some(problem) = Mistake::problem_of(&list) {
             tracing::warn!("{ALLOW_MISTAKES} {problem}");
         }
     }

@@ -17,7 +17,6 @@ mod misplaced;
 pub(crate) mod read_log;
 mod run;
 mod seen;
-pub(crate) mod setting;
 mod view;
 mod watch;
 

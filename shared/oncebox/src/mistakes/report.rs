@@ -38,17 +38,6 @@ impl Mistake {
         Reporter::current().allows(self)
     }
 
-    /// Returns why a function cannot start with a list of names, if one of them has made version 0.2 store secrets. Its repeated
-    /// requests would otherwise lose their responses unnoticed.
-    pub(crate) fn removed_in(list: &str) -> Option<String> {
-        let is_in_list = |removed: &&str| names(list).any(|name| name.replace('_', "-").eq_ignore_ascii_case(removed));
-        let name = ["cookie-stored", "token-stored"].into_iter().find(is_in_list)?;
-        Some(format!(
-            "has {name}, which no longer exists, so remove it; to store a response that seems to have a secret, call \
-             .always_store_response() of Commit or IdempotentRequest"
-        ))
-    }
-
     /// Returns why a list of names cannot be allowed, if it has an unknown one.
     pub(crate) fn problem_of(list: &str) -> Option<String> {
         let unknown = names(list).find(|name| Self::named(name).is_none())?;

@@ -32,7 +32,7 @@ use super::{Countdowns, Destination, Format, Routes, Row, Transaction, unkeyed};
 use crate::dynamodb::{CancelCode, CancelReason, Database, Item, StoreError, Table, WriteError};
 use crate::effect::{Outgoing, get_without_run};
 use crate::event::Emit;
-use crate::guard::{self, Run, Seen};
+use crate::guard::{Run, Seen};
 use crate::inbox::spans::Spans;
 use crate::inbox::{IdempotentRequest, InboxTable, RepeatedRequest};
 use crate::mistakes::{Mistake, Stop};
@@ -209,21 +209,8 @@ redacted_debug!(CommitError);
 
 impl Outbox {
     /// Writes events to `table`, all with the same CloudEvents `source`, such as `/shop/order-api`.
-    ///
-    /// # Panics
-    /// Panics if the environment of the process has `GUARDS=off`, which oncebox no longer supports.
     #[must_use]
     pub fn new(database: Database, table: impl Into<Arc<str>>, source: impl Into<Arc<str>>) -> Self {
-        assert!(!guard::setting::is_off_in_process(), "GUARDS {}", guard::setting::REFUSAL);
-        Self::with_checked_settings(database, table, source)
-    }
-
-    /// Creates an outbox for a [`Config`](super::Config), whose reader reports `GUARDS=off` among the other mistakes.
-    pub(super) fn with_checked_settings(
-        database: Database,
-        table: impl Into<Arc<str>>,
-        source: impl Into<Arc<str>>,
-    ) -> Self {
         Self {
             database,
             table: table.into(),

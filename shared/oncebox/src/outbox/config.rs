@@ -1,7 +1,6 @@
 use super::{Destination, Format, Outbox, Routes};
 use crate::config::Reader;
 use crate::dynamodb::Database;
-use crate::guard;
 use crate::inbox::InboxTable;
 use crate::inbox::spans::Spans;
 
@@ -39,7 +38,6 @@ impl Config {
 
     /// Reads the settings, of which `EVENT_SOURCE` is optional if there is a `default_source`.
     pub(crate) fn read_with_source(reader: &mut Reader, default_source: Option<&str>) -> Self {
-        guard::setting::check(reader);
         let config = Self {
             table: reader.string("OUTBOX_TABLE"),
             source: match default_source {
@@ -76,7 +74,7 @@ impl Config {
     }
 
     pub(crate) fn new_outbox(&self, database: Database) -> Outbox {
-        let mut outbox = Outbox::with_checked_settings(database, self.table.as_str(), self.source.as_str())
+        let mut outbox = Outbox::new(database, self.table.as_str(), self.source.as_str())
             .routes(self.routes.clone())
             .format(self.format);
         outbox.timers = self.timers.as_deref().map(Into::into);

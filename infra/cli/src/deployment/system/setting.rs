@@ -27,7 +27,6 @@ settings! {
     DlqRetentionDays = "DLQ_RETENTION_DAYS",
     EventSource = "EVENT_SOURCE",
     Format1InboxTable = "FORMAT_1_INBOX_TABLE",
-    Guards = "GUARDS",
     InboxLayout = "INBOX_LAYOUT",
     InboxPartitionKey = "INBOX_PARTITION_KEY",
     InboxSortKey = "INBOX_SORT_KEY",

@@ -3,15 +3,6 @@ use super::{checks, good, run};
 use crate::deployment::facts::alarms::{Alarm, AlarmTopic};
 
 #[test]
-fn guards_that_are_switched_off_are_found_in_every_spelling() {
-    for (value, expected) in [("off", &["guards"][..]), ("FALSE", &["guards"]), ("0", &["guards"]), ("on", &[])] {
-        let mut facts = good();
-        facts.system.functions[0].settings.insert("GUARDS".into(), value.into());
-        assert_eq!(checks(&facts), expected, "{value}");
-    }
-}
-
-#[test]
 fn a_producer_in_another_namespace_needs_its_own_alarm_on_mistakes() {
     let mut facts = good();
     facts.system.functions.push(function("api", &[("METRICS_NAMESPACE", "team")], Vec::new()));
