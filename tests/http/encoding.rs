@@ -59,7 +59,7 @@ fn texts() -> impl Iterator<Item = String> {
 /// Returns whether a server that decodes slashes would drop the text, or a part of the path.
 fn names_another_resource(text: &str) -> bool {
     let path = format!("/{}/", text.replace('\\', "/"));
-    path.trim_matches('/').is_empty() || path.contains("/./") || path.contains("/../")
+    text.is_empty() || path.contains("/./") || path.contains("/../")
 }
 
 fn decode_pairs(encoded: &str) -> Vec<(String, String)> {

@@ -98,10 +98,12 @@ fn the_attributes_of_a_message_count_towards_its_size() {
 }
 
 #[test]
-fn characters_that_sqs_rejects_are_named() {
-    for (character, code) in [('\u{FFFE}', "U+FFFE"), ('\u{FFFF}', "U+FFFF")] {
-        rejected(None, &note(character), &["body", code]);
-    }
+fn an_event_can_have_any_text() {
+    let text = "total\u{FFFE} \\\u{FFFF}";
+    let scenario = notes(None).when(&note(text)).then_applied();
+    let rows = scenario.kit().memory().items("outbox");
+    let body = rows[0]["body"].as_s().unwrap();
+    assert!(body.is_ascii() && body.contains(r"total\ufffe \\\uffff"), "{body}");
     for text in ["tab\t newline\n quote\" back\\slash \u{0}\u{1F}", "ü 漢 🦀 \u{FFFD} \u{E000} \u{10FFFF}", "\\ufffe"]
     {
         notes(None).when(&note(text)).then_applied();

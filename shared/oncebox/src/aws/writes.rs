@@ -46,7 +46,10 @@ fn write_of(request: &HttpRequest) -> Option<&str> {
     };
     let (service, operation) = target.split_once('.')?;
     let is_write = match (service, operation) {
-        (DYNAMODB, "PutItem" | "UpdateItem" | "DeleteItem" | "BatchWriteItem" | "TransactWriteItems")
+        (
+            DYNAMODB,
+            "PutItem" | "UpdateItem" | "DeleteItem" | "BatchWriteItem" | "TransactWriteItems" | "StartBulkPutItems",
+        )
         | ("AmazonSQS", "SendMessage" | "SendMessageBatch")
         | ("AWSEvents", "PutEvents") => true,
         (DYNAMODB, "ExecuteStatement" | "BatchExecuteStatement" | "ExecuteTransaction") => has_partiql_write(body),

@@ -89,7 +89,7 @@ impl Request {
     /// Encodes `value` and appends it to the path as one segment, before any query.
     ///
     /// A slash is sent as `%2F`, but servers such as nginx decode it before they resolve the path. So a value would name another
-    /// resource if it has nothing but slashes, or if it or a part between its slashes is `.` or `..`. The request is then not sent,
+    /// resource if it is empty, or if it or a part between its slashes is `.` or `..`. The request is then not sent,
     /// and its event is quarantined. A backslash counts as a slash.
     ///
     /// # Examples
@@ -102,8 +102,7 @@ impl Request {
     pub fn segment(mut self, value: impl Display) -> Self {
         let value = value.to_string();
         // Encoding cannot protect these, because URL parsers also resolve `%2E%2E`.
-        let parts = || value.split(['/', '\\']);
-        if parts().all(str::is_empty) || parts().any(|part| matches!(part, "." | "..")) {
+        if value.is_empty() || value.split(['/', '\\']).any(|part| matches!(part, "." | "..")) {
             self.invalid_path = Some(INVALID_SEGMENT);
         }
 
@@ -235,7 +234,8 @@ impl Request {
             |(name, value): &(String, String)| name == CONTENT_TYPE && value.to_ascii_lowercase().contains(FORM);
         let form = if self.headers.iter().any(is_form) { self.body.as_slice() } else { &[] };
         let fields: Vec<(String, String)> = serde_urlencoded::from_bytes(form).unwrap_or_default();
-        for (name, _) in fields.iter().filter(|(name, value)| is_secret_parameter(name, value)) {
+        // A client can have chosen the key in a name such as `metadata[token]`.
+        for (name, _) in fields.iter().filter(|(name, value)| !name.contains('[') && is_secret_parameter(name, value)) {
             Mistake::SecretInQuery.report(format_args!(
                 "the parameter {} of a form would be stored with the pending call. If the provider takes it only in the form, \
                  send that in the closure of a ClientCall",

@@ -81,8 +81,7 @@ impl Routes {
             if let Some(character) = text.chars().find(|character| !is_accepted(*character)) {
                 let code = character as u32;
                 return Err(format!(
-                    "the {part} of {event_type} contains the character U+{code:04X}, which SQS rejects; remove it, or \
-                     escape it in the JSON as \\u{code:04x}"
+                    "the {part} of {event_type} contains the character U+{code:04X}, which SQS rejects; remove it"
                 ));
             }
         }

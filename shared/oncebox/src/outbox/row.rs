@@ -89,9 +89,15 @@ impl Row {
     ) -> Result<Self, String> {
         let route = event.route_name().to_owned();
         let envelope = event.into_envelope(event_id.clone(), source, now.to_string())?;
-        let body = envelope
+        let mut body = envelope
             .to_json()
             .map_err(|_| format!("the envelope of {} cannot be written as JSON", envelope.event_type))?;
+        // SQS rejects these two characters. In JSON, they can only be in a string, where an escape means the same.
+        for (character, escape) in [("\u{fffe}", r"\ufffe"), ("\u{ffff}", r"\uffff")] {
+            if body.contains(character) {
+                body = body.replace(character, escape);
+            }
+        }
         let created_at = now.as_millisecond();
         // An event with an id of its own still gets the generated one as sort key, which orders the rows by time.
         Ok(Self { event_id, route, region: region.map(str::to_owned), created_at, ..Self::from_event(envelope, body) })
