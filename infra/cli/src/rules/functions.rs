@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use super::doctor::Doctor;
-use crate::deployment::system::Setting;
 
 impl Doctor<'_> {
     pub(super) fn check_functions(&mut self) {

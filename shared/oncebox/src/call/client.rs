@@ -123,10 +123,10 @@ impl ClientCall {
     /// read guards no write of `then`, so read the item again with the `Reads` that `then` gets.
     ///
     /// [`Response::json`] returns the output, which can have 128 KiB as JSON, and [`Response::request_body`] has the
-    /// stored input of an idempotent call. `then` can run more than once, so it must only return effects.
+    /// stored input of an idempotent call. A clone of `then` can run again, so it must only return effects.
     pub fn then<F, Fut>(mut self, then: F) -> Self
     where
-        F: Fn(Response, Reads) -> Fut + Send + Sync + 'static,
+        F: FnOnce(Response, Reads) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<Effects, HandlerError>> + Send + 'static,
     {
         self.plan.set_then(then);

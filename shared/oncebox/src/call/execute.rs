@@ -428,7 +428,8 @@ impl Execution<'_> {
         let (committer, delivery) = (self.committer, self.delivery);
         let then = |reads| (self.plan.then)(response.clone(), reads);
         let commit = |effects: Result<_, HandlerError>| async {
-            Ok(committer.commit(effects?, delivery, end_call.as_ref()).await)
+            let effects = effects.inspect_err(|error| delivery.trace.note_error(error, committer.database.now()))?;
+            Ok(committer.commit(effects, delivery, end_call.as_ref()).await)
         };
         delivery.run_until_done(&committer.database, then, Result::is_ok, commit).await
     }

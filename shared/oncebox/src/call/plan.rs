@@ -148,14 +148,14 @@ impl Plan {
 
     pub(crate) fn set_then<F, Fut>(&mut self, then: F)
     where
-        F: Fn(Response, Reads) -> Fut + Send + Sync + 'static,
+        F: FnOnce(Response, Reads) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<Effects, HandlerError>> + Send + 'static,
     {
         if self.closures.then.replace(TypeId::of::<F>()).is_some() {
             Mistake::CallSettingIgnored
                 .report("a second .then(…) replaces the first; return all effects from one closure");
         }
-        self.then = Arc::new(move |response, reads| Box::pin(then(response, reads)));
+        self.then = Arc::new(move |response, reads| Box::pin(then.clone()(response, reads)));
     }
 
     pub(crate) fn has_then(&self) -> bool {

@@ -210,6 +210,9 @@ impl Processor {
     /// Commits what one run of the handler has returned. The error is the verdict of work that is not [accepted](Self::accept).
     async fn commit(&self, work: Result<Work, HandlerError>, delivery: &Delivery<'_>) -> Result<Attempt, Verdict> {
         let committer = &self.committer;
+        if let Err(error) = &work {
+            delivery.trace.note_error(error, committer.database.now());
+        }
         // A future is as large as its largest branch, so all but the usual one are in boxes.
         Ok(match self.accept(work, delivery).await? {
             Work::Transaction(effects) => committer.commit(effects, delivery, None).await,

@@ -111,6 +111,16 @@ impl Effects {
         self.push(Action::Sdk(Box::new(action)), on_condition_failed)
     }
 
+    /// Adds the writes, events and timers of `other`. Each write keeps what its false condition means.
+    ///
+    /// A function that returns `Effects` can so serve several handlers. A route converts them with `Transaction::from`.
+    pub fn and(mut self, other: Self) -> Self {
+        self.actions.extend(other.actions);
+        self.on_condition_failed.extend(other.on_condition_failed);
+        self.outgoing.extend(other.outgoing);
+        self
+    }
+
     fn push(mut self, action: Action, on_condition_failed: OnConditionFailed) -> Self {
         self.actions.push(action);
         self.on_condition_failed.push(on_condition_failed);

@@ -1,5 +1,6 @@
 use std::error::Error;
 use std::fmt;
+use std::time::Duration;
 
 use crate::dynamodb::{StoreError, WriteError};
 use crate::store::CONFLICT;
@@ -42,6 +43,8 @@ pub(crate) enum KnownCause {
     OutcomeUnknown,
     /// A list has waited in vain for a row that others use.
     Busy,
+    /// The handler has asked for a retry after this time.
+    TooEarly(Duration),
     Other,
 }
 
@@ -53,6 +56,7 @@ impl KnownCause {
                 return Some(Self::OutcomeUnknown);
             }
             match error.downcast_ref::<StoreError>() {
+                _ if let Some(TooEarly(delay, _)) = error.downcast_ref() => Some(Self::TooEarly(*delay)),
                 _ if error.is::<Busy>() => Some(Self::Busy),
                 Some(error) if error.code == CONFLICT => Some(Self::Busy),
                 Some(error) => (error.code == INVALID_TOKEN).then_some(Self::InvalidToken),
@@ -72,6 +76,11 @@ struct UnknownOutcome(String);
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct Busy(String);
+
+/// The text of one whose cause is [`KnownCause::TooEarly`].
+#[derive(Debug, thiserror::Error)]
+#[error("{1}")]
+struct TooEarly(Duration, String);
 
 impl HandlerError {
     /// Converts any error, including those that `?` cannot convert, such as `anyhow::Error` and boxed errors.
@@ -102,6 +111,15 @@ impl HandlerError {
         Self { permanent: false, reason: reason.into(), cause: KnownCause::Other }
     }
 
+    /// Creates a [transient](Self::transient) error after which the message waits for at least `delay`, and at most 10 hours.
+    ///
+    /// In a FIFO queue, the later messages of its group wait too. If the retry window has ended when the event fails again, it is
+    /// quarantined. To wait longer, set a timer.
+    #[must_use]
+    pub fn retry_after(delay: Duration, reason: impl Into<String>) -> Self {
+        Self { cause: KnownCause::TooEarly(delay), ..Self::transient(reason) }
+    }
+
     /// Returns whether the event is quarantined.
     #[must_use]
     pub fn is_permanent(&self) -> bool {
@@ -122,6 +140,7 @@ impl From<HandlerError> for Box<dyn Error + Send + Sync> {
             _ if error.permanent => Box::new(Permanent::from_handler(error)),
             KnownCause::OutcomeUnknown => Box::new(UnknownOutcome(error.reason)),
             KnownCause::Busy => Box::new(Busy(error.reason)),
+            KnownCause::TooEarly(delay) => Box::new(TooEarly(delay, error.reason)),
             KnownCause::InvalidToken | KnownCause::Other => error.reason.into(),
         }
     }
@@ -143,6 +162,9 @@ impl From<HandlerError> for anyhow::Error {
                 Self::new(UnknownOutcome("its outcome is unknown".to_owned())).context(error.reason)
             }
             KnownCause::Busy => Self::new(Busy("a row is busy".to_owned())).context(error.reason),
+            KnownCause::TooEarly(delay) => {
+                Self::new(TooEarly(delay, "it is too early".to_owned())).context(error.reason)
+            }
             KnownCause::InvalidToken | KnownCause::Other => Self::msg(error.reason),
         }
     }

@@ -69,13 +69,7 @@ impl Outgoing {
     pub(crate) fn schedule(&mut self, name: String, due: Due, event: Emit) {
         let key = TimerKey { aggregate: event.aggregate(), event_type: event.event_type().to_owned(), name };
         // The entity can have any version when the timer fires.
-        let event = event.sequence(None);
-        // A cancel and a schedule of one timer mean "move it". Two schedules that differ are meant as two timers.
-        let is_other = |(earlier_due, earlier): &(Due, Emit)| *earlier_due != due || !earlier.is_same(&event);
-        let earlier = self.timers.iter().find(|earlier| earlier.key == key);
-        let is_second =
-            earlier.is_some_and(|earlier| earlier.is_second || earlier.scheduled.as_ref().is_some_and(is_other));
-        self.change(TimerChange { key, scheduled: Some((due, event)), is_second });
+        self.change(TimerChange { key, scheduled: Some((due, event.sequence(None))), is_second: false });
     }
 
     pub(crate) fn cancel<E: Event>(&mut self, aggregate_id: impl Display, name: String) {
@@ -87,7 +81,20 @@ impl Outgoing {
         });
     }
 
-    fn change(&mut self, change: TimerChange) {
+    /// Adds the events and timers of `later`, as if they had been added here.
+    pub(crate) fn extend(&mut self, later: Self) {
+        self.events.extend(later.events);
+        later.timers.into_iter().for_each(|change| self.change(change));
+    }
+
+    fn change(&mut self, mut change: TimerChange) {
+        // A cancel and a schedule of one timer mean "move it". Two schedules that differ are meant as two timers.
+        if let Some((due, event)) = &change.scheduled
+            && let Some(earlier) = self.timers.iter().find(|earlier| earlier.key == change.key)
+        {
+            let is_other = |(earlier_due, earlier): &(Due, Emit)| earlier_due != due || !earlier.is_same(event);
+            change.is_second |= earlier.is_second || earlier.scheduled.as_ref().is_some_and(is_other);
+        }
         self.timers.retain(|earlier| earlier.key != change.key);
         self.timers.push(change);
     }

@@ -10,8 +10,10 @@ use tracing::Span;
 
 use crate::dynamodb::Database;
 use crate::effect::Gap;
+use crate::effect::error::{HandlerError, KnownCause};
 use crate::event::{Envelope, TraceContext};
 use crate::telemetry::SPANS;
+use crate::time::Deadline;
 
 #[derive(Debug)]
 pub(crate) struct RecordTrace {
@@ -102,6 +104,13 @@ impl RecordTrace {
 
     pub(crate) fn retry_at(&self, time: Timestamp) {
         self.retry_at.store(time.as_millisecond(), Ordering::Relaxed);
+    }
+
+    /// Takes the delay of [`HandlerError::retry_after`].
+    pub(crate) fn note_error(&self, error: &HandlerError, now: Timestamp) {
+        if let KnownCause::TooEarly(delay) = error.cause {
+            self.retry_at(Deadline::after(now, delay).instant());
+        }
     }
 
     pub(crate) fn call_repeated(&self) {

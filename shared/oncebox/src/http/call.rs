@@ -82,12 +82,12 @@ impl HttpCall {
     /// Data that decides nothing, such as an address, can come from an [unchecked](crate::dynamodb::Table::unchecked) table. Such a
     /// read guards no write of `then`, so read the item again with the `Reads` that `then` gets.
     ///
-    /// `then` can run more than once, so it must only return effects. An error retries or quarantines the event, but
+    /// Write it as `async move |response, reads| …`. A clone of it can run again, so it must only return effects. An error retries or quarantines the event, but
     /// the provider does not carry out the call again. If a refusal should lead to a new call, report it in
     /// [`check_response`](Self::check_response) instead.
     pub fn then<F, Fut>(mut self, then: F) -> Self
     where
-        F: Fn(Response, Reads) -> Fut + Send + Sync + 'static,
+        F: FnOnce(Response, Reads) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<Effects, HandlerError>> + Send + 'static,
     {
         self.plan.set_then(then);

@@ -4,6 +4,8 @@ use aws_sdk_dynamodb::types::{TransactWriteItem, Update};
 
 use super::Due;
 use crate::dynamodb::Write;
+#[cfg(feature = "consumer")]
+use crate::effect::Effects;
 use crate::effect::Outgoing;
 use crate::event::{Emit, Event};
 use crate::guard::Run;
@@ -126,5 +128,14 @@ impl Transaction {
     pub fn write(mut self, action: TransactWriteItem) -> Self {
         self.actions.push(Action::Sdk(Box::new(action)));
         self
+    }
+}
+
+/// Lets a route commit what a function returns for a handler too. Every false condition fails the commit, whatever
+/// [`apply_or`](Effects::apply_or) says.
+#[cfg(feature = "consumer")]
+impl From<Effects> for Transaction {
+    fn from(Effects { actions, outgoing, .. }: Effects) -> Self {
+        Self { actions, outgoing, ..Self::default() }
     }
 }
