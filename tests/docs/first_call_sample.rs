@@ -7,7 +7,7 @@ async fn capture(order: Message<OrderPlaced>, orders: Table) -> Result<HttpCall,
     Ok(HttpCall::idempotent(request, key_lifetime)
         .key_header("Idempotency-Key") // look this up: a provider that sees no key captures twice
         .accept_status([402]) // a declined card is a result, not an error
-        .then(move |response, _reads| save(order.clone(), response, orders.clone())))
+        .then(move |response, _reads| save(order, response, orders)))
 }
 
 #[derive(serde::Deserialize)]

@@ -12,7 +12,9 @@ mod invoked {
     oncebox::event!(OrderPlaced = "OrderPlaced", aggregate "Order", id order_id);
 
     async fn place(order: OrderPlaced, outbox: Outbox, orders: Table) -> Result<(), Error> {
-        outbox.commit(Transaction::new().apply(orders.insert(&order)).emit(order)).await?;
+        let key = IdempotentRequest::once("place-order", &order.order_id);
+        let transaction = Transaction::new().idempotent(key).apply(orders.insert(&order));
+        outbox.commit(transaction.emit(order)).await?;
         Ok(())
     }
 

@@ -14,6 +14,7 @@ mod network;
 mod reasons;
 mod refusals;
 mod results;
+mod retry_after;
 mod sdk_defaults;
 mod sdk_requests;
 mod secrets;

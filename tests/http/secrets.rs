@@ -102,6 +102,13 @@ fn the_providers_secret_replaces_the_one_that_a_pending_call_has_stored() {
 #[test]
 fn a_flag_and_the_token_of_another_page_are_no_secrets() {
     let request = Request::post("/mails?reset_password=true&$skiptoken=a&prev_token=b");
-    let request = request.form(&[("card[token]", "tok_1"), ("reset_password", "true")]).unwrap();
+    let request = request
+        .form(&[
+            ("card[token]", "tok_1"),
+            ("metadata[token]", "a"),
+            ("metadata[api_key]", "b"),
+            ("reset_password", "true"),
+        ])
+        .unwrap();
     given(Given::new().strict(), request).0.when(&paid()).then_applied();
 }

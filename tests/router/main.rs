@@ -9,6 +9,7 @@ mod credentials;
 mod failed_tests;
 mod filters;
 mod gateways;
+mod keys;
 mod limits;
 mod lists;
 mod logins;

@@ -193,7 +193,7 @@ fn a_task_is_stopped_for_the_reads_of_its_request_also_after_the_response() {
 
     async fn spawning((): (), outbox: Outbox, (): ()) -> Result<(), Error> {
         read_outside(&outbox).await;
-        Ok(tokio::spawn(async move { outbox.commit(add("bob", 10)).await.map(drop) }).await??)
+        Ok(tokio::spawn(async move { outbox.commit(add("bob", 10).safe_to_repeat()).await.map(drop) }).await??)
     }
     let scenario = given().producer_function(|env| env.producer((), spawning)).when_invoked(json!(null));
     assert_eq!(scenario.kit().mistakes(), ["read-outside-closure"]);

@@ -36,7 +36,7 @@ async fn send<E: Event>(
     Ok(Some(call.then(move |response, reads| {
         // A retry can send the stored request of an older row.
         let was_sent = serde_json::from_slice(response.request_body()).ok() == document;
-        compare(row.clone(), was_sent, reads, products.clone())
+        compare(row, was_sent, reads, products)
     })))
 }
 

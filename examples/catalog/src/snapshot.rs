@@ -27,7 +27,8 @@ async fn scan(mut progress: Progress, outbox: Outbox, products: Table) -> Result
             let list = products.scan().filter(is_product).limit(ROWS_PER_PAGE);
             let page = reads.page(list.after(progress.after.as_ref())).await?;
             let (after, rows) = (page.next, progress.rows + page.items.len());
-            let mut transaction = Transaction::new();
+            // Copies skip a version that they already have.
+            let mut transaction = Transaction::new().safe_to_repeat();
             for product in page.items {
                 transaction = transaction.emit(ProductSnapshot { product });
             }

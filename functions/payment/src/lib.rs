@@ -52,7 +52,7 @@ async fn capture(event: Message<StockReserved>, settings: Settings) -> Result<Ht
     let order = json!({ "order_id": line.order_id, "account_id": line.account_id, "amount_cents": line.amount_cents });
     let request = Request::post("/captures").json(&order)?;
     let call = HttpCall::idempotent(request, settings.key_lifetime).accept_status([DECLINED]);
-    Ok(call.then(move |response, _reads| emit_result(event.clone(), response, settings)))
+    Ok(call.then(move |response, _reads| emit_result(event, response, settings)))
 }
 
 #[derive(Deserialize)]

@@ -9,6 +9,7 @@ pub use crate::effect::{Effects, OnConditionFailed};
 pub use crate::event::{Emit, Event, Message};
 #[cfg(feature = "http")]
 pub use crate::http::{HttpCall, OnUnknown, Request, Response};
+pub use crate::inbox::IdempotentRequest;
 pub use crate::outbox::{CommitError, Outbox, Transaction};
 #[cfg(feature = "router")]
 pub use crate::{ApiError, Caller, Commit, JsonBody};

@@ -6,7 +6,7 @@ Parameters:
   IdempotentApi:
     Type: String
     Description: >-
-      The name of the router in the code, which stores idempotency keys. The function can write only inbox rows with this name.
+      The name in env.router or IdempotentRequest::once, which store idempotency keys. The function can write only inbox rows with this name.
       It is permanent, because a new name commits repeated requests again.
     Default: ''
     AllowedPattern: '[^#*?$]*'

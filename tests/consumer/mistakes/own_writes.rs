@@ -91,6 +91,7 @@ async fn send(operation: &str, aws: &SdkConfig) {
         "UpdateItem" => drop(dynamodb.update_item().table_name("accounts").send().await),
         "DeleteItem" => drop(dynamodb.delete_item().table_name("accounts").send().await),
         "BatchWriteItem" => drop(dynamodb.batch_write_item().send().await),
+        "StartBulkPutItems" => drop(dynamodb.start_bulk_put_items().send().await),
         "TransactWriteItems" => drop(dynamodb.transact_write_items().send().await),
         "ExecuteStatement" => drop(dynamodb.execute_statement().statement(text).send().await),
         "BatchExecuteStatement" => {
@@ -138,6 +139,7 @@ fn our_clients_refuse_the_writes_of_a_handler_and_send_its_reads() {
         "UpdateItem",
         "DeleteItem",
         "BatchWriteItem",
+        "StartBulkPutItems",
         "TransactWriteItems",
         "ExecuteStatement: update accounts SET cents = 0 WHERE id = 'a'",
         "BatchExecuteStatement:INSERT INTO accounts VALUE {'id': 'b'}",

@@ -45,17 +45,15 @@ async fn cancel(event: Message<OrderCancelled>, reads: Reads, orders: Table) -> 
 async fn charge(due: Message<ChargeDue>, orders: Table) -> Result<HttpCall, HandlerError> {
     let request = Request::post("/charges").json(&*due)?;
     let call = HttpCall::idempotent(request, Duration::from_secs(24 * 3600)).accept_status([402]);
-    Ok(call.then(move |response, reads| {
-        let (order_id, orders) = (due.order_id.clone(), orders.clone());
-        async move {
-            if response.status() == 402 {
-                return Ok(Effects::new().apply(orders.item(&order_id).set("is_declined", true)));
-            }
-            require_success(&response)?;
-            let order: Order = reads.get_item(&orders, &order_id).await?.unwrap_or_default();
-            let effects = Effects::new().apply(orders.item(&order_id).set("is_charged", true));
-            Ok(if order.is_cancelled { effects.emit(RefundDue { order_id }) } else { effects })
+    Ok(call.then(async move |response, reads| {
+        let order_id = due.order_id.clone();
+        if response.status() == 402 {
+            return Ok(Effects::new().apply(orders.item(&order_id).set("is_declined", true)));
         }
+        require_success(&response)?;
+        let order: Order = reads.get_item(&orders, &order_id).await?.unwrap_or_default();
+        let effects = Effects::new().apply(orders.item(&order_id).set("is_charged", true));
+        Ok(if order.is_cancelled { effects.emit(RefundDue { order_id }) } else { effects })
     }))
 }
 

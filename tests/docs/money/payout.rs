@@ -41,7 +41,7 @@ async fn decide(event: Message<PayoutRequested>, reads: Reads, table: Table) -> 
 async fn pay(due: Message<PayoutDue>, table: Table) -> Result<HttpCall, HandlerError> {
     let request = Request::post("/payouts").json(&*due)?;
     let call = HttpCall::idempotent(request, Duration::from_secs(24 * 3600)).accept_status([402]);
-    Ok(call.then(move |response, _reads| settle(response, table.clone())))
+    Ok(call.then(move |response, _reads| settle(response, table)))
 }
 
 #[derive(Deserialize)]
@@ -181,7 +181,7 @@ fn a_declined_payout_returns_what_was_sent_even_if_the_handler_would_now_send_le
         let cents = CENTS.load(std::sync::atomic::Ordering::Relaxed);
         let body = json!({"payout_id": due.payout_id, "account_id": due.account_id, "cents": cents});
         let call = HttpCall::idempotent(Request::post("/payouts").json(&body)?, Duration::from_hours(24));
-        Ok(call.accept_status([402]).then(move |response, _| settle(response, table.clone())))
+        Ok(call.accept_status([402]).then(move |response, _| settle(response, table)))
     }
     fn changing(env: &Env) -> impl Function {
         let accounts = env.table("ACCOUNTS_TABLE", ["account_id"]);

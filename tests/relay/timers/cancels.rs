@@ -14,7 +14,7 @@ use super::{DAY, HoldEnded, MINUTE, SECOND, ended};
 const MONTH: Duration = Duration::from_hours(30 * 24);
 
 fn charge(consumer: &str) -> Effects {
-    Effects::new().apply(Table::new("plans", ["id"]).item("a").add(consumer, 1))
+    Effects::new().apply(Table::new("plans", ["id"]).item("a").add(consumer, 1).or_create())
 }
 
 fn renew(event: &Message<HoldEnded>) -> Effects {

@@ -22,7 +22,7 @@ fn world() -> World {
 }
 
 fn count() -> Effects {
-    Effects::new().apply(Table::new("counts", ["id"]).item("all").add("n", 1))
+    Effects::new().apply(Table::new("counts", ["id"]).item("all").add("n", 1).or_create())
 }
 
 fn change() -> Change {

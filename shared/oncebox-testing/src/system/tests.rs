@@ -178,10 +178,10 @@ fn a_race_on_an_item_that_is_only_read_is_found() {
 }
 
 #[test]
-fn a_producer_that_is_not_idempotent_fails_only_with_crashes() {
+fn a_producer_that_is_wrongly_safe_to_repeat_fails_only_with_crashes() {
     fn place(env: &Env) -> impl Function {
         env.producer((), async |order: Placed, outbox: Outbox, ()| {
-            outbox.commit(Transaction::new().emit(order)).await.map(drop)
+            outbox.commit(Transaction::new().emit(order).safe_to_repeat()).await.map(drop)
         })
     }
     let test = |run: &mut Run| {

@@ -32,7 +32,7 @@ impl Producer {
         let invoke: Invoke = Arc::new(move |event| {
             let (database, response) = (function.clone(), invoke(event));
             Box::pin(async move {
-                let request = Run::of_request();
+                let request = Run::of_invocation();
                 let _invocation = database.invocations.begin(&request);
                 database.reporting(request.enter(response)).await
             })
@@ -52,8 +52,10 @@ pub(super) fn failed(error: Error) -> Diagnostic {
 impl Env {
     /// Returns a producer that calls `handler` with each Lambda event, the [`Outbox`] and `state`.
     ///
-    /// It needs `OUTBOX_TABLE`, `ROUTES` and `EVENT_SOURCE`, and for [idempotent](crate::outbox::Transaction::idempotent)
-    /// transactions `INBOX_TABLE`. An error fails the invocation, with the message of [`redacted_message`].
+    /// Lambda and callers retry an invocation, so each commit needs a [key](crate::inbox::IdempotentRequest::once), or must be
+    /// [safe to repeat](crate::outbox::Transaction::safe_to_repeat).
+    ///
+    /// It needs `OUTBOX_TABLE`, `ROUTES` and `EVENT_SOURCE`, and for keys `INBOX_TABLE`. An error fails the invocation, with the message of [`redacted_message`].
     ///
     /// # Examples
     /// ```no_run
@@ -62,8 +64,8 @@ impl Env {
     /// # #[derive(serde::Serialize, serde::Deserialize)] struct OrderPlaced { order_id: String }
     /// # oncebox::event!(OrderPlaced = "OrderPlaced", aggregate "Order", id order_id);
     /// async fn place(order: OrderPlaced, outbox: Outbox, orders: Table) -> Result<(), Error> {
-    ///     // If the caller repeats its invocation, `insert` fails, so no second event is committed.
-    ///     outbox.commit(Transaction::new().apply(orders.insert(&order)).emit(order)).await?;
+    ///     let key = IdempotentRequest::once("place-order", &order.order_id);
+    ///     outbox.commit(Transaction::new().idempotent(key).apply(orders.insert(&order)).emit(order)).await?;
     ///     Ok(())
     /// }
     ///

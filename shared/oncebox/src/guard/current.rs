@@ -22,6 +22,12 @@ impl Run {
         Self::with(RunState { owner: Owner::Producer, ..RunState::open() })
     }
 
+    /// Creates the run of an invocation of `Env::producer`.
+    #[cfg(all(feature = "aws", any(feature = "consumer", feature = "relay")))]
+    pub(crate) fn of_invocation() -> Self {
+        Self::with(RunState { owner: Owner::Invocation, ..RunState::open() })
+    }
+
     /// Creates the run of a router's request. Until it [begins](Self::begin), it keeps no guards of its `Reads`.
     #[cfg(feature = "router")]
     pub(crate) fn of_route() -> Self {
@@ -60,6 +66,16 @@ impl Run {
 
     pub(crate) fn is_of_route(&self) -> bool {
         self.owner() == Owner::Route
+    }
+
+    pub(crate) fn is_of_invocation(&self) -> bool {
+        self.owner() == Owner::Invocation
+    }
+
+    /// Marks a key of this request as used or as free. Returns whether that has changed.
+    pub(crate) fn mark_key(&self, key: &str, is_used: bool) -> bool {
+        let keys = &mut lock(&self.0).used_keys;
+        if is_used { keys.insert(key.to_owned()) } else { keys.remove(key) }
     }
 
     /// Lets it remember all reads from now on.

@@ -1,6 +1,6 @@
 //! Reads for one run of a handler, and remembers what it has returned.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
 use futures::FutureExt;
@@ -36,6 +36,8 @@ pub(super) struct RunState {
     pub(super) own_write: Option<String>,
     /// How many of a request's transactions without a key are committed, or may be.
     pub(super) unkeyed: isize,
+    /// The own keys with which a request has committed, or is committing.
+    pub(super) used_keys: HashSet<String>,
     pub(super) open_reads: usize,
     pub(super) sources: Sources,
 }
@@ -53,6 +55,8 @@ pub(super) enum Owner {
     /// A handler, a `.then`, or the closure of a commit. It returns its writes, and can run again.
     #[default]
     Handler,
+    /// An invocation of `Env::producer`, which Lambda can repeat.
+    Invocation,
     /// Any other code that can commit, outside of a router.
     Producer,
     Route,
@@ -62,7 +66,7 @@ pub(super) enum Owner {
 
 impl Owner {
     pub(super) fn is_request(self) -> bool {
-        matches!(self, Self::Producer | Self::Route)
+        matches!(self, Self::Invocation | Self::Producer | Self::Route)
     }
 }
 

@@ -36,6 +36,9 @@ const NOT_HASHED: &str = "password";
 /// gives no response to a repeat that lacks the credentials.
 const NOT_STORED: &str = "secret";
 
+/// Begins the keys that the code has chosen. No client's name does, because a `%` in it is escaped.
+const OWN_KEYS: &str = "%key";
+
 /// The value of an `Idempotency-Key` header.
 ///
 /// The header is a quoted string of up to 255 ASCII characters (IETF draft-ietf-httpapi-idempotency-key-header). Many
@@ -124,6 +127,7 @@ fn unquote(rest: &str) -> Option<String> {
 #[must_use]
 pub struct IdempotentRequest {
     pk: String,
+    origin: KeyOrigin,
     #[debug(skip)]
     hashes: RequestHashes,
     /// The hashes of the request with its passwords. They are never stored, but rows of version 0.1 have them.
@@ -140,6 +144,15 @@ pub struct IdempotentRequest {
     suspect: Option<&'static str>,
     pub(crate) storage: Storage,
     window: Duration,
+}
+
+/// Who has chosen a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum KeyOrigin {
+    Client,
+    Code,
+    /// The code has passed an empty key, which would make all such requests one.
+    Missing,
 }
 
 /// Whether the inbox stores a response.
@@ -216,10 +229,35 @@ impl IdempotentRequest {
         Self::of_hashes(api, client, key, RequestHashes { content: sha256_hex(body), exact: None })
     }
 
+    /// Returns a key that your code has chosen for one commit, such as the month of a scheduled job. `api` is the template's
+    /// `IdempotentApi`. Take `key` from the Lambda event and not from the clock, because a retry runs later.
+    ///
+    /// Only the key is compared, and it is remembered for 400 days. A repeat writes nothing, and returns the first result. A second
+    /// commit with this key in the same invocation fails with [`KeyUsedTwice`](crate::outbox::CommitError::KeyUsedTwice).
+    pub fn once(api: &str, key: impl fmt::Display) -> Self {
+        Self::of_own_key(api, "", &key.to_string(), "").remember_for(Duration::from_hours(400 * 24))
+    }
+
+    /// `content` is what two requests with this key must have in common.
+    pub(crate) fn of_own_key(api: &str, client: &str, key: &str, content: &str) -> Self {
+        let origin = if key.trim().is_empty() { KeyOrigin::Missing } else { KeyOrigin::Code };
+        let hashes = RequestHashes { content: sha256_hex(content), exact: None };
+        Self { origin, ..Self::of_name(api, format!("{OWN_KEYS}#{}#{key}", escape_hash_sign(client)), hashes) }
+    }
+
+    /// Returns the key of its row, unless a client has chosen that.
+    pub(crate) fn own_key(&self) -> Option<&str> {
+        (self.origin != KeyOrigin::Client).then_some(&self.pk)
+    }
+
     pub(crate) fn of_hashes(api: &str, client: &str, key: &IdempotencyKey, hashes: RequestHashes) -> Self {
-        let request = bounded_key(format!("{}#{key}", escape_hash_sign(client)));
+        Self::of_name(api, format!("{}#{key}", escape_hash_sign(client)), hashes)
+    }
+
+    fn of_name(api: &str, name: String, hashes: RequestHashes) -> Self {
         Self {
-            pk: format!("{}#{request}", escape_hash_sign(api)),
+            pk: format!("{}#{}", escape_hash_sign(api), bounded_key(name)),
+            origin: KeyOrigin::Client,
             hashes,
             former_hashes: None,
             credentials: None,
@@ -283,6 +321,11 @@ impl IdempotentRequest {
 
     /// Returns the action that records the request in the inbox `table`, or what is wrong with the request.
     pub(crate) fn put(&self, table: &InboxTable, now: Timestamp) -> Result<TransactWriteItem, String> {
+        if self.origin == KeyOrigin::Missing {
+            return Err(
+                "the key is empty; pass what identifies this commit, such as the provider's id of its event".to_owned()
+            );
+        }
         let StoredResponse { body, head } = &self.response;
         let (bytes, limit) =
             head.as_ref().map_or((body.len(), MAX_RESPONSE), |head| (body.len() + head.len(), MAX_ROUTER_RESPONSE));

@@ -133,9 +133,11 @@ mistakes! {
         "If it has a secret, confirm that with .never_store_response() of Commit or IdempotentRequest. If it never has one, call \
          .always_store_response().";
     CommitWithoutKey = "commit-without-key", Stop,
-        "Take Commit in the route, and return the transaction from the closure of commit.run. If clients send no \
-         Idempotency-Key, call commit.key_optional() first. Only if a repeat does no harm, as for the renewal of a session, call \
-         .safe_to_repeat() on the transaction instead.";
+        "In a route, take Commit, and return the transaction from the closure of commit.run. If clients send no \
+         Idempotency-Key, call commit.key_optional() first. In env.producer, add .idempotent(IdempotentRequest::once(name, key)) to \
+         the transaction, or pass that key to outbox.run_idempotent, with a key such as the month, and set the template's \
+         IdempotentApi to that name. Only if a repeat does no harm, as for the renewal of a session, call .safe_to_repeat() \
+         on the transaction instead.";
     KeyInClosure = "key-in-closure", Stop,
         "Pass the key to outbox.run_idempotent, which recognises a repeat whatever the closure decides. In commit.run, remove \
          it, and let the client send it as the Idempotency-Key.";

@@ -28,6 +28,7 @@ use futures::future::BoxFuture;
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 
+use super::once::KeyUse;
 use super::{Countdowns, Destination, Format, Routes, Row, Transaction, unkeyed};
 use crate::dynamodb::{CancelCode, CancelReason, Database, Item, StoreError, Table, WriteError};
 use crate::effect::{Outgoing, get_without_run};
@@ -169,6 +170,12 @@ pub enum CommitError {
     /// The client used the idempotency key for another request. HTTP APIs return 422.
     #[error("nothing was written: the idempotency key was used for another request")]
     IdempotencyKeyReused,
+    /// This invocation has already used the key of [`IdempotentRequest::once`] for another commit.
+    #[error(
+        "nothing was written: this invocation has already committed with this key; give each commit a key of its own, such as the \
+         month together with the account's id"
+    )]
+    KeyUsedTwice,
     /// The same request is being committed. HTTP APIs return 409, so that the client can try again.
     #[error("nothing was written: a request with this idempotency key is in progress")]
     RequestInProgress,
@@ -321,24 +328,31 @@ impl Outbox {
     ///
     /// # Errors
     /// Every variant of [`CommitError`] except `OutcomeUnknown` means that nothing was written.
-    pub async fn commit(&self, transaction: Transaction) -> Result<Committed, CommitError> {
+    pub async fn commit(&self, mut transaction: Transaction) -> Result<Committed, CommitError> {
         if transaction.is_empty() {
             return Ok(Committed { event_ids: Vec::new() });
         }
         let request = self.database.invocations.before_commit();
+        let key = KeyUse::begin(&request, transaction.request.as_ref())?;
+        transaction.stores_result = key.is_of_own_key();
         let commit = async {
             transaction.report_missing_key(&request);
             self.commit_seen(transaction, request.seen_before(&Seen::default()), &request).await
         };
-        match self.database.reporting(commit).await? {
-            CommitOutcome::Committed(committed) => Ok(committed),
-            CommitOutcome::Repeated(repeated) => Err(repeated.into()),
+        let committed = match self.database.reporting(commit).await? {
+            CommitOutcome::Committed(committed) => committed,
+            CommitOutcome::Repeated(RepeatedRequest::Same(first)) if key.is_of_own_key() => {
+                Committed::from_stored(&first)
+            }
+            CommitOutcome::Repeated(repeated) => return Err(repeated.into()),
             CommitOutcome::Outdated(reads) => {
                 request.await_new_reads();
                 let table = reads.first().map_or("", |read| &read.table);
-                Err(CommitError::Unavailable(WriteError::read_too_early(table)))
+                return Err(CommitError::Unavailable(WriteError::read_too_early(table)));
             }
-        }
+        };
+        key.keep();
+        Ok(committed)
     }
 
     /// Commits a transaction with guards and checks for what was `seen`, as a part of `request`.
@@ -409,7 +423,9 @@ impl Outbox {
     fn prepare(&self, transaction: Transaction, seen: &Seen) -> Result<PreparedCommit<'_>, CommitError> {
         use CommitError::{Invalid, Misconfigured};
 
-        let Transaction { actions, outgoing: Outgoing { events, timers }, request, has_second_key, .. } = transaction;
+        let Transaction {
+            actions, outgoing: Outgoing { events, timers }, request, has_second_key, stores_result, ..
+        } = transaction;
         if has_second_key {
             Mistake::ArgumentIgnored.report("a transaction is made idempotent twice, and only the last key is stored");
         }
@@ -427,7 +443,7 @@ impl Outbox {
             actions.push(put);
         }
         self.routes.report_swaps(&rows);
-        let event_ids = rows.iter().map(|row| row.event_id.clone()).collect();
+        let event_ids: Vec<String> = rows.iter().map(|row| row.event_id.clone()).collect();
 
         let mut countdowns = Countdowns::default();
         for change in timers {
@@ -438,6 +454,7 @@ impl Outbox {
         }
 
         let mut database = &self.database;
+        let request = request.map(|key| if stores_result { Committed::stored_in(key, &event_ids) } else { key });
         if let Some(request) = &request {
             let (inbox, with_inbox) = self.inbox.as_ref().ok_or_else(|| Misconfigured(NO_INBOX.to_owned()))?;
             database = with_inbox;

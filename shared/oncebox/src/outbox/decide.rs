@@ -1,6 +1,7 @@
 //! Read, decide and commit, until what was read is current.
 
 use super::commit::{CommitOutcome, OutdatedRead, refuse_in_handler};
+use super::once::KeyUse;
 use super::{CommitError, Outbox, Transaction};
 use crate::dynamodb::WriteError;
 use crate::effect::Reads;
@@ -43,7 +44,7 @@ impl Outbox {
     /// The transaction commits only if what `decide` saw is unchanged. Otherwise a clone of `decide` runs again, so it must have
     /// no effect of its own. An empty transaction writes and checks nothing.
     ///
-    /// If the caller can repeat its request, use [`run_idempotent`](Self::run_idempotent). In a router, use
+    /// If the caller can repeat its request, as in `Env::producer`, use [`run_idempotent`](Self::run_idempotent). In a router, use
     /// [`Commit::run`](crate::Commit::run), unless the transaction is [safe to repeat](Transaction::safe_to_repeat).
     ///
     /// # Errors
@@ -128,15 +129,17 @@ impl Outbox {
             let response: String = response.into();
             Ok((transaction.with_key(request.clone().response(&response)), response))
         };
-        let failure =
-            match self.decide_and_commit(&self.database.invocations.before_commit(), Some(request), decide).await {
-                Ok(response) => return Ok(response),
-                Err(failure) => failure,
-            };
-        match self.explain(failure, Some(request), |_| true).await {
-            NotDecided::Repeated(RepeatedRequest::Same(first)) => Ok(first.body),
-            failure => Err(failure.into_error()),
-        }
+        let run = self.database.invocations.before_commit();
+        let key = KeyUse::begin(&run, Some(request))?;
+        let response = match self.decide_and_commit(&run, Some(request), decide).await {
+            Ok(response) => response,
+            Err(failure) => match self.explain(failure, Some(request), |_| true).await {
+                NotDecided::Repeated(RepeatedRequest::Same(first)) => first.body,
+                failure => return Err(failure.into_error()),
+            },
+        };
+        key.keep();
+        Ok(response)
     }
 
     /// `request` has the guards of the caller's earlier reads, and `key` is the one that `decide` adds to its transaction.

@@ -9,7 +9,8 @@
 //! # #[derive(serde::Serialize, serde::Deserialize)] struct OrderPlaced { order_id: String, sku: String, quantity: u32 }
 //! # oncebox::event!(OrderPlaced = "OrderPlaced", aggregate "Order", id order_id);
 //! async fn place(order: OrderPlaced, outbox: Outbox, orders: Table) -> Result<(), Error> {
-//!     outbox.commit(Transaction::new().apply(orders.insert(&order)).emit(order)).await?;
+//!     let key = IdempotentRequest::once("place-order", &order.order_id);
+//!     outbox.commit(Transaction::new().idempotent(key).apply(orders.insert(&order)).emit(order)).await?;
 //!     Ok(())
 //! }
 //!
@@ -31,6 +32,7 @@ mod destination;
 mod escape;
 pub(crate) mod fired;
 mod format;
+mod once;
 mod repeated;
 mod restored;
 mod routes;

@@ -26,6 +26,8 @@ pub struct Transaction {
     /// The commit reports that, because a transaction can be built outside of any request.
     pub(super) has_second_key: bool,
     pub(super) is_safe_to_repeat: bool,
+    /// Whether the ids of its events are the response of its key.
+    pub(super) stores_result: bool,
 }
 
 impl Transaction {
@@ -50,12 +52,15 @@ impl Transaction {
         !self.is_empty() && self.request.is_none() && !self.is_safe_to_repeat
     }
 
-    /// Reports a transaction that a route passes to the outbox, which ignores the `Idempotency-Key`.
+    /// Reports a transaction that a retry of its request or invocation would commit again.
     pub(super) fn report_missing_key(&self, request: &Run) {
         if request.is_of_route() && self.can_write_twice() {
             Mistake::CommitWithoutKey.report(
                 "a route or a layer calls outbox.commit or outbox.run, which would commit again if the client repeats its request",
             );
+        } else if request.is_of_invocation() && self.can_write_twice() {
+            Mistake::CommitWithoutKey
+                .report("env.producer commits without a key, so a retry of its invocation would commit again");
         }
     }
 
@@ -105,8 +110,8 @@ impl Transaction {
     }
 
     /// Makes the transaction idempotent: the same request of the same client is committed once. A repeat fails with
-    /// [`CommitError::AlreadyCommitted`](super::CommitError::AlreadyCommitted), which has the first response. The
-    /// outbox needs an [inbox table](super::Outbox::inbox).
+    /// [`CommitError::AlreadyCommitted`](super::CommitError::AlreadyCommitted), which has the first response. With a key of
+    /// [`IdempotentRequest::once`], it succeeds instead. The outbox needs an [inbox table](super::Outbox::inbox).
     ///
     /// This is for [`Outbox::commit`](super::Outbox::commit). A closure could refuse a repeat before it returns the key, so its
     /// transaction is stopped. Pass the key to [`Outbox::run_idempotent`](super::Outbox::run_idempotent) instead.
@@ -118,8 +123,8 @@ impl Transaction {
     /// States that it does no harm to commit the transaction again, as for the renewal of a session.
     ///
     /// A route or a layer can then pass it to [`Outbox::commit`](super::Outbox::commit) or [`Outbox::run`](super::Outbox::run), which
-    /// ignore the `Idempotency-Key`. It is committed for each repeat of the request, also with HEAD. Outside of a router, this has no
-    /// effect.
+    /// ignore the `Idempotency-Key`. It is committed for each repeat of the request, also with HEAD. In `Env::producer`, it needs
+    /// no key.
     pub fn safe_to_repeat(self) -> Self {
         Self { is_safe_to_repeat: true, ..self }
     }

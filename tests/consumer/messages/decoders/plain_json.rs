@@ -231,7 +231,6 @@ async fn a_decoder_that_cannot_work_fails_the_build() {
     }
 }
 
-/// The two decoders of docs/how-to/webhook.md.
 #[test]
 fn a_webhook_is_identified_by_its_object_unless_its_type_repeats() {
     let provider = || decode::json("/provider").event_type("/type").data("/data/object");

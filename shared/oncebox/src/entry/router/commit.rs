@@ -1,17 +1,18 @@
+use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::body::to_bytes;
-use axum::extract::FromRequestParts;
+use axum::body::{Bytes, to_bytes};
+use axum::extract::{FromRequestParts, OriginalUri};
 use axum::http::header::{ALLOW, RETRY_AFTER};
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode};
+use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use jiff::Timestamp;
 
 use super::caller::Peer;
 use super::layer::{Exchange, RequestProgress, Writer};
-use super::problem::{ApiError, COMMIT_HAS_KEY, is_final};
+use super::problem::{ApiError, COMMIT_HAS_KEY, USES_KEY, is_final};
 use super::size::{LATER_HEADERS, MAX_PAYLOAD, payload_bytes};
 use super::{stored, withheld};
 use crate::effect::Reads;
@@ -57,6 +58,7 @@ use crate::sync::lock;
 pub struct Commit {
     exchange: Arc<Exchange>,
     writer: Arc<Writer>,
+    uri: Uri,
     is_key_required: bool,
     window: Option<Duration>,
     storage: Storage,
@@ -77,7 +79,16 @@ impl<S: Sync> FromRequestParts<S> for Commit {
         }
         *lock(&exchange.progress) = RequestProgress::Extracted;
         exchange.reads.begin();
-        Ok(Self { exchange, writer, is_key_required: true, window: None, storage: Storage::default(), on_error: None })
+        let uri = parts.extensions.get::<OriginalUri>().map_or(&parts.uri, |original| &original.0).clone();
+        Ok(Self {
+            exchange,
+            writer,
+            uri,
+            is_key_required: true,
+            window: None,
+            storage: Storage::default(),
+            on_error: None,
+        })
     }
 }
 
@@ -113,8 +124,7 @@ impl Commit {
                 decide(reads).await.map(|(each, response)| (each, response.into_response()))?;
             transaction.report_own_key();
             let has_writes = !transaction.is_empty();
-            let (transaction, response, refusal) =
-                with_response(transaction, response, once, self.exchange.is_for_lambda).await?;
+            let (transaction, response, refusal) = with_response(transaction, response, once, &self.exchange).await?;
             *lock(unauthorized) = refusal.map(|own| (own, has_writes));
             if has_writes && once.is_none() {
                 *lock(&self.exchange.progress) = RequestProgress::SendingWithoutKey;
@@ -141,6 +151,18 @@ impl Commit {
         *lock(&self.exchange.progress) =
             if result.is_ok() { RequestProgress::Committed } else { RequestProgress::Refused };
         result.into_response()
+    }
+
+    /// Takes the key from your code instead of the header `Idempotency-Key`, as a webhook needs. Verify the sender first, because
+    /// whoever reaches this call can use up the key. It is remembered for 90 days, and no header can name it.
+    ///
+    /// The key belongs to the caller. A repeat must have the same method and path, but its query, body and credentials can differ.
+    /// So unless an authorizer or [`caller`](Self::caller) has named one person, a repeat gets only the status of the first response.
+    pub fn key(self, id: impl Display) -> Self {
+        *lock(&self.exchange.own_key) = Some((id.to_string(), self.uri.path().to_owned()));
+        // A task that the route has spawned already gets the advice for a request with a key.
+        _ = USES_KEY.try_with(|uses_key| uses_key.set(true));
+        self
     }
 
     /// Accepts a request without an `Idempotency-Key`, which is then committed each time that it is sent.
@@ -298,14 +320,18 @@ async fn with_response(
     transaction: Transaction,
     response: Response,
     request: Option<&IdempotentRequest>,
-    is_for_lambda: bool,
+    exchange: &Exchange,
 ) -> Result<(Transaction, Response, Option<StoredResponse>), ApiError> {
     // The stored status would tell the client to repeat a committed request, each time.
     if response.status() == StatusCode::INTERNAL_SERVER_ERROR {
         return Err("nothing was written: the response has status 500, for example because a header is invalid".into());
     }
     let Some(request) = request else {
-        return Ok((transaction, if is_for_lambda { checked_for_lambda(response).await? } else { response }, None));
+        return Ok((
+            transaction,
+            if exchange.is_for_lambda { checked_for_lambda(response).await? } else { response },
+            None,
+        ));
     };
     // The client is told to come back, and would get this response each time.
     if transaction.is_empty() && !is_final(response.status().as_u16()) {
@@ -317,8 +343,11 @@ async fn with_response(
             "the response cannot be stored, and can have {MAX_ROUTER_RESPONSE} bytes: {error}"
         ))
     })?;
-    let suspect = withheld::suspect(&parts.headers, &body);
-    let for_repeats = if request.storage.withholds(suspect.is_some()) {
+    let has_only_status = exchange.replays_only_status();
+    let suspect = withheld::suspect(&parts.headers, &body).filter(|_| !has_only_status);
+    let for_repeats = if has_only_status {
+        stored::store(&parts.status.into_response().into_parts().0, &Bytes::new())?
+    } else if request.storage.withholds(suspect.is_some()) {
         withheld::replacement(&parts, request.storage == Storage::Never)?
     } else {
         stored::store(&parts, &body)?

@@ -2,6 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -33,6 +34,9 @@ const MAX_BODY: usize = 6 * 1024 * 1024;
 
 /// How long a request can have waited for its function. An older event is a saved one, which somebody sends again.
 const MAX_WAIT: SignedDuration = SignedDuration::from_mins(15);
+
+/// Providers let a person send a webhook again weeks later.
+const OWN_KEY_WINDOW: Duration = Duration::from_hours(90 * 24);
 
 const ONLY_READS: &str = "the route takes Commit, but env.read_only_router cannot commit; take Reads instead, or use \
     env.router and set INBOX_TABLE, OUTBOX_TABLE and ROUTES";
@@ -113,6 +117,8 @@ pub(super) struct Exchange {
     headers: HeaderMap,
     /// When the request began. If another attempt is refused after that, this one cannot commit.
     pub(super) began: Mutex<Timestamp>,
+    /// The key of [`Commit::key`](crate::Commit::key), which replaces the header, and the request's path.
+    pub(super) own_key: Mutex<Option<(String, String)>>,
     /// What the route compares instead of the content.
     pub(super) identity: Mutex<Option<String>>,
     pub(super) sender: Mutex<Peer>,
@@ -146,10 +152,21 @@ impl Exchange {
     }
 
     pub(super) fn has_key(&self) -> bool {
-        self.key.is_some()
+        self.key.is_some() || lock(&self.own_key).is_some()
+    }
+
+    /// Returns whether a repeat can come from somebody else, although no credentials are compared.
+    pub(super) fn replays_only_status(&self) -> bool {
+        lock(&self.own_key).is_some() && lock(&self.sender).can_be_shared()
     }
 
     pub(super) fn request(&self) -> Result<IdempotentRequest, ApiError> {
+        if let Some((key, path)) = &*lock(&self.own_key) {
+            let content = lock(&self.identity).clone().unwrap_or_else(|| format!("{} {path}", self.method));
+            let request =
+                IdempotentRequest::of_own_key(&self.api.writer()?.name, lock(&self.sender).scope()?, key, &content);
+            return Ok(request.remember_for(OWN_KEY_WINDOW).begun_at(*lock(&self.began)));
+        }
         let key = parse_key(self.key.as_deref().ok_or_else(missing_key)?)?;
         let (api, sender) = (&self.api.writer()?.name, lock(&self.sender));
         let mut request = match (&*lock(&self.identity), &self.content) {
@@ -208,7 +225,7 @@ async fn handle(State(api): State<Arc<Api>>, request: Request, next: Next) -> Re
     let uses_key = api.can_commit() && !request.method().is_safe() && request.headers().contains_key(KEY_HEADER);
     let reads = Run::of_route();
     let response = unkeyed::watch(reads.clone(), respond(Arc::clone(&api), reads, request, next));
-    let response = USES_KEY.scope(uses_key, response);
+    let response = USES_KEY.scope(uses_key.into(), response);
     api.database.reporting(read_log::begin(in_route(response))).await
 }
 
@@ -231,6 +248,7 @@ async fn respond(api: Arc<Api>, reads: Run, request: Request, next: Next) -> Res
         headers: if key.is_some() { parts.headers.clone() } else { HeaderMap::new() },
         key,
         content: whole.clone().map(|body| content(&parts, body)),
+        own_key: Mutex::default(),
         identity: Mutex::default(),
         sender: sender(&parts).into(),
         progress: RequestProgress::Routed.into(),

@@ -84,8 +84,8 @@ impl Kind {
 pub(super) struct FailureCause(pub(super) String);
 
 tokio::task_local! {
-    /// Whether the router's current request can commit with an `Idempotency-Key`.
-    pub(super) static USES_KEY: bool;
+    /// Whether the router's current request can commit with a key.
+    pub(super) static USES_KEY: std::cell::Cell<bool>;
     /// Whether the library has put the request's key into the commit whose failure it is answering. It is unset for a route's own
     /// `Outbox::run` or `Outbox::commit`, which ignore the header.
     pub(super) static COMMIT_HAS_KEY: bool;
@@ -103,7 +103,7 @@ pub(super) fn is_final(status: u16) -> bool {
 
 /// Returns what a client is told about a failure that is not its own.
 fn failure_text() -> &'static str {
-    match USES_KEY.try_get() {
+    match USES_KEY.try_with(std::cell::Cell::get) {
         Ok(false) => "the request failed",
         Ok(true) | Err(_) => "the request failed; send it again with the same Idempotency-Key",
     }
@@ -216,6 +216,7 @@ impl ApiError {
             | CommitError::Misconfigured(_)
             | CommitError::Rejected(_)
             | CommitError::Stopped(_)
+            | CommitError::KeyUsedTwice
             | CommitError::AlreadyCommitted { .. } => failed(500, Kind::Failed, failure_text()),
             CommitError::OutcomeUnknown { .. } => Self::of_unknown_outcome().because(error),
             CommitError::Unavailable(_) => failed(503, Kind::Unavailable, failure_text()),

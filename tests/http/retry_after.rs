@@ -1,0 +1,72 @@
+//! A handler or a `.then` says when its event is tried again.
+
+use std::time::Duration;
+
+use oncebox::prelude::*;
+use oncebox::quarantine::Reason;
+use oncebox_testing::{Given, SqsMessage, Subscription};
+use oncebox_tests::Paid;
+use serde_json::{Value, json};
+
+use crate::results::paid;
+
+const HOUR: u32 = 3600;
+
+fn later(seconds: u32) -> HandlerError {
+    HandlerError::retry_after(Duration::from_secs(seconds.into()), "the shop is closed")
+}
+
+#[test]
+fn the_next_delivery_waits_in_both_kinds_of_queue_and_for_every_type_of_error() {
+    for (asked, delay) in [(HOUR, HOUR), (u32::MAX, 10 * HOUR)] {
+        for is_fifo in [false, true] {
+            let given = || if is_fifo { Given::new().fifo() } else { Given::new() };
+            let own = move |_: Message<Paid>| async move { Err::<Effects, _>(later(asked)) };
+            let boxed = move |_: Message<Paid>| async move { Err::<Effects, Error>(later(asked).into()) };
+            let wrapped = move |_: Message<Paid>| async move {
+                Err::<Effects, _>(anyhow::Error::from(later(asked)).context("at night"))
+            };
+            for scenario in [
+                given().function(|env| env.consumer("shop", ()).on(own)),
+                given().function(|env| env.consumer("shop", ()).try_on(boxed)),
+                given().function(|env| env.consumer("shop", ()).try_on(wrapped)),
+            ] {
+                scenario
+                    .when(SqsMessage::from(&paid()))
+                    .then_transient("the shop is closed")
+                    .then_retry_delay(delay..=delay);
+            }
+        }
+    }
+}
+
+#[test]
+fn it_ends_with_the_retry_window() {
+    let wire =
+        |env: &'static Env| env.consumer("shop", ()).on(async |_: Message<Paid>| Err::<Effects, _>(later(9 * HOUR)));
+    Given::new().system().function(wire, Subscription::all()).seeds([0]).run(|run| {
+        run.publish(&paid());
+        run.wait(Duration::from_hours(48 + 10));
+        assert_eq!(Vec::from_iter(run.quarantined().iter().map(|message| message.reason)), [Reason::Exhausted]);
+    });
+}
+
+#[test]
+fn a_then_uses_its_event_and_its_table_without_clones_and_can_wait_too() {
+    let handler = async |event: Message<Paid>, receipts: Table| {
+        let call = HttpCall::idempotent(Request::post("/receipts"), Duration::from_hours(24));
+        Ok::<_, HandlerError>(call.then(async move |response, reads| {
+            if reads.get_item::<Value>(&receipts, &event.account).await?.is_none() {
+                return Err(later(HOUR));
+            }
+            Ok(Effects::new().apply(receipts.item(&event.account).set("status", response.status())))
+        }))
+    };
+    let given = Given::new().table("receipts", ["id"]).setting("MAIL_URL", "https://mail.test");
+    let scenario = given
+        .function(|env| env.consumer("mail", Table::new("receipts", ["id"])).http(env.provider("MAIL")).on(handler));
+    scenario.kit().provider("MAIL").always(|_| Response::new(201, ""));
+    let scenario = scenario.when(&paid()).then_retry_delay(HOUR..=HOUR);
+    scenario.kit().memory().put_value("receipts", json!({"id": "a"}));
+    scenario.retried().then_applied().then_has("receipts", "a", json!({"status": 201}));
+}
