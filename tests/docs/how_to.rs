@@ -50,9 +50,11 @@ mod first_http_call {
                 (204, "", "is empty"),
                 (400, SUCCEEDED, "status 400"),
             ] {
-                answered(status, body)
-                    .then_quarantined(Reason::Permanent, cause)
-                    .then_no_item("orders", ["o-1"]);
+                answered(status, body).then_quarantined(Reason::Permanent, cause).then_item(
+                    "orders",
+                    ["o-1"],
+                    oncebox_testing::item([("order_id", oncebox_testing::text("o-1"))]),
+                );
             }
         }
 

@@ -91,7 +91,7 @@ async fn send(operation: &str, aws: &SdkConfig) {
         "UpdateItem" => drop(dynamodb.update_item().table_name("accounts").send().await),
         "DeleteItem" => drop(dynamodb.delete_item().table_name("accounts").send().await),
         "BatchWriteItem" => drop(dynamodb.batch_write_item().send().await),
-        "StartBulkPutItems" => drop(dynamodb.start_bulk_put_items().send().await),
+        "StartBulkPutItems" => drop(dynamodb.start_bulk_put_items().table_name("accounts").send().await),
         "TransactWriteItems" => drop(dynamodb.transact_write_items().send().await),
         "ExecuteStatement" => drop(dynamodb.execute_statement().statement(text).send().await),
         "BatchExecuteStatement" => {
