@@ -6,7 +6,7 @@ use oncebox::prelude::*;
 use oncebox::quarantine::Reason;
 use oncebox_testing::{Given, SqsMessage, Subscription};
 use oncebox_tests::Paid;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::results::paid;
 
@@ -42,21 +42,35 @@ fn the_next_delivery_waits_in_both_kinds_of_queue_and_for_every_type_of_error() 
 
 #[test]
 fn it_ends_with_the_retry_window() {
-    let wire =
-        |env: &'static Env| env.consumer("shop", ()).on(async |_: Message<Paid>| Err::<Effects, _>(later(9 * HOUR)));
-    Given::new().system().function(wire, Subscription::all()).seeds([0]).run(|run| {
-        run.publish(&paid());
-        run.wait(Duration::from_hours(48 + 10));
-        assert_eq!(Vec::from_iter(run.quarantined().iter().map(|message| message.reason)), [Reason::Exhausted]);
-    });
+    for (hours, subscription) in [(1, Subscription::all()), (9, Subscription::all()), (9, Subscription::all().fifo())] {
+        let waits = move |_: Message<Paid>| async move { Err::<Effects, _>(later(hours * HOUR)) };
+        Given::new().system().function(move |env| env.consumer("shop", ()).on(waits), subscription).seeds([0]).run(
+            |run| {
+                run.publish(&paid());
+                run.wait(Duration::from_hours(47));
+                assert!(run.quarantined().is_empty());
+                run.wait(Duration::from_hours(1 + u64::from(hours)));
+                assert_eq!(run.quarantined()[0].reason, Reason::Exhausted);
+            },
+        );
+    }
+}
+
+#[test]
+fn a_pause_of_the_consumer_does_not_end_it() {
+    let waits = async |_: Message<Paid>| Err::<Effects, _>(later(HOUR));
+    let scenario = Given::new().function(|env| env.consumer("shop", ()).on(waits)).when(&paid());
+    scenario.wait(Duration::from_hours(72)).retried().then_transient("the shop is closed");
 }
 
 #[test]
 fn a_then_uses_its_event_and_its_table_without_clones_and_can_wait_too() {
+    #[derive(serde::Deserialize)]
+    struct Receipt {}
     let handler = async |event: Message<Paid>, receipts: Table| {
         let call = HttpCall::idempotent(Request::post("/receipts"), Duration::from_hours(24));
         Ok::<_, HandlerError>(call.then(async move |response, reads| {
-            if reads.get_item::<Value>(&receipts, &event.account).await?.is_none() {
+            if reads.get_item::<Receipt>(&receipts, &event.account).await?.is_none() {
                 return Err(later(HOUR));
             }
             Ok(Effects::new().apply(receipts.item(&event.account).set("status", response.status())))

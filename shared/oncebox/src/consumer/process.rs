@@ -11,7 +11,6 @@ use super::apply::Processor;
 use super::groups::BatchEntry;
 use super::invocation::{Invocation, Timeout};
 use super::result::RecordResult;
-use crate::effect::Gap;
 use crate::engine::{
     Committer, Delivery, InboxLookup, MessageAction, ReceiptNotes, RecordTrace, Verdict, in_event_scope,
 };
@@ -112,7 +111,7 @@ impl Processor {
             }
             let result = match verdict.action() {
                 MessageAction::Acknowledge => RecordResult::new(verdict),
-                _ => Box::pin(self.give_up(entry, decoded.as_ref().ok(), verdict, gap, invocation)).await,
+                _ => Box::pin(self.give_up(entry, decoded.as_ref().ok(), verdict, &trace, invocation)).await,
             };
             RecordResult { is_busy, gap, ..result }
         };
@@ -150,16 +149,17 @@ impl Processor {
         entry: &BatchEntry<'_>,
         event: Option<&Arc<Envelope>>,
         verdict: Verdict,
-        gap: Option<Gap>,
+        trace: &RecordTrace,
         invocation: &Invocation,
     ) -> RecordResult {
+        let (limits, now) = (invocation.limits, invocation.now);
+        let is_exhausted = || {
+            limits.is_exhausted(entry, trace.gap.get().copied(), now)
+                || trace.asked_delay.get().is_some_and(|delay| limits.has_waited_enough(entry, *delay, now))
+        };
         let reason = match verdict.action() {
             MessageAction::Quarantine(reason) => reason,
-            MessageAction::Retry
-                if verdict.error().is_some() && invocation.limits.is_exhausted(entry, gap, invocation.now) =>
-            {
-                Reason::Exhausted
-            }
+            MessageAction::Retry if verdict.error().is_some() && is_exhausted() => Reason::Exhausted,
             MessageAction::Retry | MessageAction::Acknowledge => return RecordResult::new(verdict),
         };
         let database = &self.committer.database;

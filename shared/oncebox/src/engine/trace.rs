@@ -29,6 +29,8 @@ pub(crate) struct RecordTrace {
     retry_at: AtomicI64,
     /// Set if the event waits for earlier ones.
     pub(crate) gap: OnceLock<Gap>,
+    /// The delay of [`HandlerError::retry_after`].
+    pub(crate) asked_delay: OnceLock<Duration>,
 }
 
 /// The measured times of a record, in microseconds.
@@ -90,6 +92,7 @@ impl RecordTrace {
             call_repeated: AtomicBool::new(false),
             circuit_open: AtomicBool::new(false),
             retry_at: AtomicI64::new(i64::MIN),
+            asked_delay: OnceLock::new(),
             gap: OnceLock::new(),
         }
     }
@@ -109,6 +112,7 @@ impl RecordTrace {
     /// Takes the delay of [`HandlerError::retry_after`].
     pub(crate) fn note_error(&self, error: &HandlerError, now: Timestamp) {
         if let KnownCause::TooEarly(delay) = error.cause {
+            self.asked_delay.get_or_init(|| delay);
             self.retry_at(Deadline::after(now, delay).instant());
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::gaps::stalled_for;
-use super::retry_delay::{JITTER, LONGEST_DELAY, SQS_MAX_RECEIVES, TAKEOVER_TIME, deliveries};
+use super::retry_delay::{JITTER, LONGEST_DELAY, SQS_LIMIT, SQS_MAX_RECEIVES, TAKEOVER_TIME, deliveries};
 use super::rounds::is_overdue;
 use crate::consumer::groups::BatchEntry;
 use crate::effect::Gap;
@@ -42,6 +42,19 @@ impl RetryLimits {
             || is_last
             || blocks_predecessor
             || (!advances && was_retried_for(self.window, entry, now))
+    }
+
+    /// Returns the same for a message whose handler asks for `delay`, which has had fewer deliveries. Too few for that delay mean
+    /// that the consumer was paused.
+    pub(in crate::consumer) fn has_waited_enough(
+        self,
+        entry: &BatchEntry<'_>,
+        delay: Duration,
+        now: Timestamp,
+    ) -> bool {
+        !entry.is_follower
+            && entry.record.retried_for(now) >= self.window
+            && delay.min(SQS_LIMIT) * entry.record.receive_count() >= self.window / 4 * 3
     }
 
     /// Returns whether even a message that advances must leave the queue now.

@@ -20,7 +20,7 @@ pub(super) const LONGEST_DELAY: Duration = Duration::from_secs(900);
 pub(super) const JITTER: f64 = 0.25;
 /// SQS allows 12 hours from the receive, and rejects a longer delay. The rest is for the batching window and the longest
 /// invocation, which takes 90 minutes on a managed instance.
-const SQS_LIMIT: Duration = Duration::from_secs(10 * 3600);
+pub(super) const SQS_LIMIT: Duration = Duration::from_secs(10 * 3600);
 /// The greatest `maxReceiveCount` that SQS accepts.
 pub(super) const SQS_MAX_RECEIVES: u32 = 1000;
 /// How much later a message that stops the process is delivered again than those that waited for it.
