@@ -403,7 +403,7 @@ check-ledger: $(if $(NO_BUILD),,build) infra/cdk/node_modules/.package-lock.json
 	PYTHONPATH=infra/local:tests .local/emulator/bin/python tests/install/ledger_test.py $(addprefix -k ,$(STEP))
 
 .PHONY: sim
-sim: ## simulate whole systems with faults: MINUTES=2, SEED=42, SEEDS=50, CALM=1, SERIAL=1|conditions|checked, MUTANT=list, OUTAGES=1, LOAD=1
+sim: ## simulate whole systems with faults: MINUTES=2, SEED=42, SEEDS=50, CALM=1, SERIAL=1|conditions|checked, MUTANT=list, ORDER=1, OUTAGES=1, LOAD=1
 	@# With an example among the targets, the dependencies keep the features of `make build` and are not compiled again.
 	@cargo build --quiet --workspace --bin sim --example provider $(FEATURES) --config tests/sim/optimised.toml
 	@"$(PROGRAMS)/sim"

@@ -15,7 +15,7 @@ use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::dynamodb::{Database, DynamoStore};
 use oncebox::effect::{Change, Effects, Upsert};
 use oncebox::event::{Emit, Event, Message};
-use oncebox::outbox::{Outbox, Transaction};
+use oncebox::outbox::{Format, Outbox, Transaction};
 use oncebox::relay::{Relay, Sweeper};
 use oncebox::time::Deadline;
 use oncebox_testing::{MemoryPublisher, ScriptedStore, SqsBatch, database, number, text};
@@ -26,6 +26,7 @@ use serde_json::json;
 use crate::capacity::CapacityMeter;
 
 const TOPIC: &str = r#"{"Order": ["arn:aws:sns:r:1:orders"]}"#;
+const FIFO_TOPIC: &str = r#"{"Order": ["arn:aws:sns:r:1:orders.fifo"]}"#;
 const TWO_TOPICS: &str = r#"{"Order": ["arn:aws:sns:r:1:orders", "arn:aws:sns:r:1:orders.fifo"]}"#;
 
 /// Its outbox row has about 600 bytes.
@@ -79,15 +80,15 @@ impl Fixture {
     /// Commits events, relays them in one invocation, and returns the write units of both steps and the requests of the
     /// relay.
     async fn publish(&self, routes: &str, keep_days: u16, events: usize, aggregates: usize) -> (f64, f64, usize) {
-        let outbox = Outbox::new(self.database.clone(), "outbox", "/shop");
+        let outbox =
+            Outbox::new(self.database.clone(), "outbox", "/shop").routes(routes.parse().unwrap()).format(Format::V10);
         let events = (0..events).map(|n| OrderPlaced { order: format!("o-{}", n % aggregates), note: "x".repeat(100) });
         let transaction = events.fold(Transaction::new(), |all, event| all.emit(Emit::new(&event)));
         outbox.commit(transaction).await.unwrap();
         let (_, commit_units) = self.meter.take();
 
         let rows = self.database.store().scan("outbox", None, None).await.unwrap().items;
-        let record =
-            |(n, row)| json!({"eventName": "INSERT", "dynamodb": {"SequenceNumber": n, "NewImage": stream_image(row)}});
+        let record = |(n, row)| json!({"eventName": "INSERT", "dynamodb": {"SequenceNumber": format!("{n}"), "NewImage": stream_image(row)}});
         let records: Vec<_> = rows.iter().enumerate().map(record).collect();
         let publisher = Arc::new(self.publisher.clone());
         let relay = Relay::new(self.database.clone(), publisher, "outbox", routes.parse().unwrap());
@@ -107,8 +108,11 @@ async fn the_relay_combines_requests() {
         ("a topic", TOPIC, 0, 100, 100, (200.0, 100.0, 4, 10)),
         ("a topic", TOPIC, 7, 1, 1, (3.0, 2.0, 1, 1)),
         ("a topic", TOPIC, 7, 100, 100, (300.0, 200.0, 100, 10)),
-        ("a topic and a FIFO topic", TWO_TOPICS, 0, 100, 100, (200.0, 100.0, 4, 20)),
-        ("a topic and a FIFO topic", TWO_TOPICS, 0, 100, 1, (200.0, 100.0, 4, 110)),
+        ("a FIFO topic", FIFO_TOPIC, 0, 1, 1, (4.0, 2.0, 1, 1)),
+        ("a FIFO topic", FIFO_TOPIC, 0, 3, 1, (8.0, 4.0, 1, 3)),
+        ("a FIFO topic", FIFO_TOPIC, 7, 1, 1, (5.0, 2.0, 1, 1)),
+        ("a topic and a FIFO topic", TWO_TOPICS, 0, 50, 50, (200.0, 100.0, 4, 10)),
+        ("a topic and a FIFO topic", TWO_TOPICS, 0, 99, 1, (216.0, 108.0, 4, 109)),
     ] {
         let fixture = Fixture::new(keep_days).await;
         let (commit_units, relay_units, requests) = fixture.publish(routes, keep_days, events, aggregates).await;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use aws_config::SdkConfig;
 use aws_sdk_dynamodb::config::timeout::TimeoutConfig;
 use aws_sdk_dynamodb::config::{Credentials, Region, SharedCredentialsProvider};
+use oncebox::dynamodb::{DynamoStore, Store};
 use oncebox::event::Extensions;
 use oncebox::relay::{Publisher, Relay};
 use oncebox_testing::{item, text};
@@ -322,4 +323,35 @@ async fn each_destination_is_called_in_its_own_region() {
         fixture.deliver().await;
         assert_eq!((fixture.rows().len(), fixture.quarantined().await.len()), (0, 0), "{address}");
     }
+}
+
+#[tokio::test]
+async fn only_a_conflict_means_that_dynamodb_is_writing_an_item() {
+    async fn ask(respond: Respond) -> Result<bool, String> {
+        let store = DynamoStore::new(aws_sdk_dynamodb::Client::new(&server(respond).await.0));
+        store.transact_get("outbox", vec![item([("pk", text("a"))])]).await.map_err(|error| error.code)
+    }
+    macro_rules! cancelled {
+        ($first:literal, $second:literal) => {
+            |_| {
+                (
+                    400,
+                    concat!(
+                        r#"{"__type": "TransactionCanceledException", "CancellationReasons": [{"Code": ""#,
+                        $first,
+                        r#""}, {"Code": ""#,
+                        $second,
+                        r#""}]}"#
+                    ),
+                )
+            }
+        };
+    }
+    assert_eq!(ask(cancelled!("None", "TransactionConflict")).await, Ok(false));
+    assert_eq!(ask(cancelled!("TransactionConflict", "ThrottlingError")).await.unwrap_err(), "ThrottlingError");
+    assert_eq!(
+        ask(cancelled!("ProvisionedThroughputExceeded", "None")).await.unwrap_err(),
+        "ProvisionedThroughputExceeded"
+    );
+    assert_eq!(ask(cancelled!("None", "ValidationError")).await.unwrap_err(), "ValidationException");
 }

@@ -6,6 +6,7 @@ mod escapes;
 mod extensions;
 mod fair_groups;
 mod fixture;
+mod heads;
 mod kept_rows;
 mod load;
 mod numbers;

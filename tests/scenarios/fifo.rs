@@ -2,7 +2,7 @@
 
 use oncebox::dynamodb::{Database, DynamoStore};
 use oncebox::event::{Emit, Envelope, Event};
-use oncebox::outbox::{Outbox, Transaction};
+use oncebox::outbox::{Format, Outbox, Transaction};
 use oncebox_testing::number;
 use oncebox_tests::Stack;
 use order_events::{OrderLine, OrderPlaced, PaymentCaptured, StockReserved};
@@ -53,4 +53,33 @@ async fn the_events_of_each_order_arrive_in_order_and_once() {
         assert_eq!(stack.item("order-status", ["order_id", order_id]).await["version"], number(3));
     }
     assert!(stack.items("quarantine").await.is_empty());
+}
+
+#[tokio::test]
+async fn the_events_of_one_commit_arrive_in_their_order_without_a_sequence() {
+    let stack = Stack::start(&["--template", TEMPLATE]).unwrap();
+    stack.enable_event_sources("order-projection", false).await.unwrap();
+    let routes = serde_json::json!({"Order": [stack.name(["topics", "orders"])]}).to_string().parse().unwrap();
+    let database = Database::new(DynamoStore::new(stack.dynamo.clone()));
+    let outbox = Outbox::new(database, stack.name(["tables", "outbox"]), "/test").routes(routes).format(Format::V10);
+    let line = || OrderLine {
+        order_id: "o-1".into(),
+        account_id: "a-1".into(),
+        sku: "pen".into(),
+        quantity: 1,
+        amount_cents: 100,
+    };
+    // The later commits usually change a head that still exists, which the stream's filter must pass too.
+    let mut committed = Vec::new();
+    for _ in 0..3 {
+        let transaction = Transaction::new().emit(OrderPlaced { line: line() }).emit(StockReserved { line: line() });
+        let transaction = transaction.emit(PaymentCaptured { line: line(), capture_id: "c".into() });
+        committed.extend(outbox.commit(transaction).await.unwrap().event_ids);
+    }
+    stack.wait_for("an outbox without rows and heads", async || stack.items("outbox").await.is_empty()).await;
+
+    let queue = stack.sqs.receive_message().queue_url(stack.name(["queues", "order-projection"]));
+    let received = queue.max_number_of_messages(10).send().await.unwrap();
+    let arrived = received.messages().iter().map(|message| Envelope::parse(message.body().unwrap()).unwrap().id);
+    assert_eq!(Vec::from_iter(arrived), committed);
 }

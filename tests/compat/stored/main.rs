@@ -16,6 +16,7 @@ mod since_732a9cd;
 mod since_credentials;
 mod since_f67e256;
 mod since_fired_timers;
+mod since_heads;
 mod since_last_rows;
 mod since_secrets;
 
@@ -29,6 +30,7 @@ scenarios!(
     since_133ab433,
     since_2a2cfa33,
     since_credentials,
+    since_heads,
     since_last_rows,
     since_secrets,
     since_fired_timers

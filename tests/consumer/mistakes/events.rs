@@ -85,14 +85,41 @@ fn a_second_value_of_a_message_attribute_is_stopped() {
 }
 
 #[test]
-fn two_events_of_an_aggregate_for_one_fifo_destination_are_stopped() {
-    assert_stops!(
-        "events-can-swap",
-        |all| all.emit(due("a").route("Fifo").sequence(1)).emit(due("a").route("Fifo").sequence(2)),
-        right: all.emit(due("a").route("Fifo")).emit(due("b").route("Fifo")),
-        all.emit(due("a").route("Fifo")).emit(due("a").route("Other")),
-        all.emit(due("a")).emit(due("a"))
-    );
+fn two_events_of_an_aggregate_for_one_fifo_destination_need_format_10() {
+    let two = || Effects::new().emit(due("a").route("Fifo")).emit(due("a").route("Fifo"));
+    returning(given().strict(), two).when(payment("a", Pay)).then_applied();
+
+    let old = || given().strict().setting("OUTBOX_FORMAT", "9");
+    returning(old(), two).when(payment("a", Pay)).then_transient("OUTBOX_FORMAT=10").then_nothing_written();
+    let others: [fn() -> Effects; 3] = [
+        || Effects::new().emit(due("a").route("Fifo")).emit(due("b").route("Fifo")),
+        || Effects::new().emit(due("a").route("Fifo")).emit(due("a").route("Other")),
+        || Effects::new().emit(due("a")).emit(due("a")),
+    ];
+    for effects in others {
+        returning(old(), effects).when(payment("a", Pay)).then_applied();
+    }
+}
+
+#[test]
+fn a_system_test_delivers_the_events_of_one_commit_to_a_fifo_queue_in_their_order() {
+    async fn decide(_: Message<Payment>) -> Result<Effects, HandlerError> {
+        Ok((1..=3).fold(Effects::new(), |effects, number| {
+            effects.emit(due("a").route("Fifo").extension("part", number.to_string()))
+        }))
+    }
+    async fn pay(event: Message<PayoutDue>) -> Result<Effects, HandlerError> {
+        let (payouts, part) = (Table::new("payouts", ["id"]), event.extension("part").unwrap().parse::<u32>().unwrap());
+        Ok(Effects::new().apply(payouts.item("a").set("part", part).if_eq("part", part - 1)))
+    }
+    let system =
+        given().fifo().table("payouts", ["id"]).put("payouts", serde_json::json!({"id": "a", "part": 0})).system();
+    let system = system.function(|env| env.consumer("payouts", ()).on(decide).on(pay), Subscription::all());
+    system.run(|run| {
+        run.publish(SqsMessage::new(&Payment { account: "a".into(), handler: Pay }));
+        run.settle();
+        assert_eq!(run.kit().memory().item("payouts", ["a"]).unwrap()["part"], oncebox_testing::number(3));
+    });
 }
 
 #[test]

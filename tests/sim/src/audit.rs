@@ -250,9 +250,10 @@ pub(crate) fn audit(world: &World) -> Audit {
             let account = account(&effect.event);
             let latest = latest.entry((effect.subscriber, account)).or_default();
             let committed_at = |event: &str| committed.get(event).map(|event| event.at);
-            // Effects without a version need the order of the queue, which does not have that of a transaction if its
-            // stream records were separated.
+            // Effects without a version need the order of the queue. Without a head, that is not the order of a transaction
+            // whose stream records were separated.
             let is_unordered = effect.subscriber == Subscriber::Statement
+                && !world.has_heads()
                 && committed_at(&effect.event) == committed_at(&format!("{account}-m{latest}"));
             if number(&effect.event) < *latest && !is_unordered {
                 find(Problem::OutOfOrder, effect.subscriber, &effect.event);

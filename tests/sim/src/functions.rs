@@ -12,7 +12,7 @@ use oncebox::dynamodb::Database;
 use oncebox::effect::Reads;
 use oncebox::http::Provider;
 use oncebox::operations::{MistakeLog, Quarantine, Replay, Selection};
-use oncebox::outbox::{Destination, Outbox, Routes};
+use oncebox::outbox::{Destination, Format, Outbox, Routes};
 use oncebox::relay::{Relay, Sweeper};
 use oncebox::time::{Clock, Deadline};
 use oncebox_testing::CountedIds;
@@ -27,6 +27,7 @@ use crate::mutants::Mutant;
 use crate::naive::{NaiveConsumer, NaiveRelay};
 use crate::network::Network;
 use crate::oracle;
+use crate::order::SweptTopics;
 use crate::plain_json;
 use crate::provider::ProviderApi;
 use crate::restores::shop;
@@ -156,10 +157,16 @@ pub(crate) fn with_shared_ids(world: &Arc<World>) -> Database {
     Database::new(world.tables.clone()).with_time(clock, world.ids.clone())
 }
 
-/// Starts a process of the API that places orders. Some have two moves for the FIFO topic, as writers of version 0.1 can, so that
-/// the relay must sort them.
+/// Starts a process of the API that places orders. Some have two moves for the FIFO topic. An outbox without routes puts no head,
+/// so that the relay must sort them.
 pub(crate) fn outbox(world: &Arc<World>) -> Outbox {
-    new_outbox(world, allowing("events-can-swap", database(world))).inbox("inbox")
+    let database = database(world);
+    let outbox = if world.has_heads() { new_outbox(world, database) } else { without_routes(database) };
+    outbox.inbox("inbox")
+}
+
+fn without_routes(database: Database) -> Outbox {
+    Outbox::new(database, "outbox", "/sim").timers(TIMERS).format(Format::V10)
 }
 
 fn allowing(mistake: &str, database: Database) -> Database {
@@ -170,7 +177,7 @@ fn allowing(mistake: &str, database: Database) -> Database {
 
 /// In every second run, producers publish their events themselves. That would repair a naive relay.
 fn new_outbox(world: &Arc<World>, database: Database) -> Outbox {
-    let outbox = Outbox::new(database, "outbox", "/sim").timers(TIMERS);
+    let outbox = without_routes(database);
     if world.plan.seed.is_multiple_of(2) && world.mutant.is_none() {
         outbox.publish_directly(Arc::new(Topics(Arc::clone(world))), routes(world)).keep_published(world.keep_days())
     } else {
@@ -383,7 +390,7 @@ pub(crate) struct SweeperProcess {
 
 impl SweeperProcess {
     pub(crate) fn start(world: &Arc<World>) -> Self {
-        let topics = Arc::new(Topics(Arc::clone(world)));
+        let topics = Arc::new(SweptTopics(Topics(Arc::clone(world))));
         let database = database(world);
         let sweeper = Sweeper::new(database.clone(), topics, "outbox", routes(world))
             .quarantine("quarantine")

@@ -11,6 +11,7 @@
 //! * `deployments` changes the handlers and the tables while the system runs.
 //! * `restores` puts the tables of a service back to an earlier moment, and follows the documented steps.
 //! * `discards` discards events finally while their copies arrive.
+//! * `order` lets several writers commit events of one aggregate, and compares their order with that at the FIFO topic.
 //! * `stalls` stops producers for minutes in the middle of a commit.
 //! * `timers` schedules, cancels and fires timers, whose index is `due_index`.
 //! * `claims` moves and cancels timers while their events are on the way to two consumers.
@@ -42,6 +43,7 @@ mod mutants;
 mod naive;
 mod network;
 mod oracle;
+mod order;
 mod outages;
 mod page;
 mod plain_json;
@@ -73,11 +75,11 @@ pub use dynamodb::DynamoDb;
 pub use load::{short_load_figure, write_load_table};
 pub use mutants::Mutant;
 pub use oracle::{Case, Comparison, Outcome};
+pub use order::Ordered;
 pub use outages::write_outage_table;
 pub use plan::{Capacity, Failure, Fault, Plan, Target};
 pub use provider_outages::{OutageCost, provider_outage, write_provider_table};
-pub use run::race_cancels;
-pub use run::{Report, discard_finally, explain, restore_desk, run};
+pub use run::{Report, discard_finally, explain, overlap_commits, race_cancels, restore_desk, run};
 pub use shrink::shrink;
 pub use topology::{Subscriber, Topic};
 pub use unapplied::Lateness;

@@ -8,6 +8,7 @@
 //! | `CALM=1` | single calls fail, but no service is down |
 //! | `MUTANT` | replaces a part of oncebox by a naive design, and stops when it is caught; `list` lists the names |
 //! | `SERIAL=1` | runs only the oracle, which otherwise gets every seed too. It draws five cases for each. `SERIAL=conditions` keeps only the one whose handlers have conditions, and `SERIAL=checked` the two that read in every way with the default settings |
+//! | `ORDER=1` | runs only the writers that overlap on one aggregate, which otherwise get every seed too, and counts the swaps. It takes `SEEDS`, `CALM` and the mutants `no-head` and `plain-read` |
 //! | `LOAD=1` | simulates failures under load, and writes the table in `docs/appendix/test-methods.md` |
 //! | `OUTAGES=1` | simulates long outages, and writes their tables in `docs/reliability.md` and `docs/appendix/test-methods.md`; `providers` runs only those of providers, and a key of their table prints that row |
 
@@ -20,13 +21,15 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use oncebox_sim::{
-    Case, Comparison, Mutant, Outcome, Plan, Problem, Report, explain, provider_outage, run, shrink, write_load_table,
-    write_outage_table, write_provider_table,
+    Case, Comparison, Mutant, Outcome, Plan, Problem, Report, explain, overlap_commits, provider_outage, run, shrink,
+    write_load_table, write_outage_table, write_provider_table,
 };
 use serde_json::{Map, Value, json};
 
 /// Seeds after which a mutant counts as not caught.
 const MUTANT_SEEDS: u64 = 100;
+/// Seeds of `ORDER=1`.
+const ORDER_SEEDS: u64 = 2_000;
 /// Failing seeds that are printed.
 const MAX_PRINTED: usize = 10;
 /// The mutants of the oracle.
@@ -82,6 +85,9 @@ fn main() -> ExitCode {
         println!("MUTANT is one of {}", names.join(", "));
         return ExitCode::from(u8::from(name.as_deref() != Some("list")));
     }
+    if setting::<u8>("ORDER").is_some() {
+        return count_swaps(mutant);
+    }
     let (seed, seeds, serial) = (setting("SEED"), setting("SEEDS"), setting::<String>("SERIAL"));
     let task = Task {
         first_seed: seed
@@ -123,6 +129,34 @@ fn main() -> ExitCode {
     }
     println!("{}", Value::from(result));
     ExitCode::from(u8::from(!failed.is_empty() || !failed_cases.is_empty()))
+}
+
+/// Prints a line of JSON for the seeds without sequences, and one for those with them.
+fn count_swaps(mutant: Option<Mutant>) -> ExitCode {
+    let (first, seeds) = (setting("SEED").unwrap_or(1), setting("SEEDS").unwrap_or(ORDER_SEEDS));
+    let mut totals = [Totals::default(), Totals::default()];
+    for seed in first..first + seeds {
+        let plan = if setting::<u8>("CALM").is_some() { Plan::without_outages(seed) } else { Plan::draw(seed) };
+        let (ordered, total) = (overlap_commits(&plan, mutant), &mut totals[usize::from(seed % 2 == 1)]);
+        for (name, count) in
+            [("seeds", 1), ("events", ordered.events), ("swept", ordered.swept), ("shared", ordered.shared)]
+        {
+            total.count(name, count as u64);
+        }
+        for problem in [Problem::OutOfOrder, Problem::Lost, Problem::Stuck] {
+            total
+                .count(problem.name(), ordered.findings.iter().filter(|found| found.problem == problem).count() as u64);
+        }
+        if let Some(finding) = ordered.findings.first().filter(|_| total.failed.len() < MAX_PRINTED) {
+            println!("SEED={seed} fails: {finding} ({} findings)", ordered.findings.len());
+            total.failed.push(plan);
+        }
+    }
+    for (total, has_sequences) in totals.iter_mut().zip([false, true]) {
+        total.result.insert("sequences".to_owned(), has_sequences.into());
+        println!("{}", Value::from(total.result.clone()));
+    }
+    ExitCode::from(u8::from(totals.iter().any(Totals::has_failed)))
 }
 
 fn with_conditions(seed: u64) -> Case {

@@ -70,11 +70,15 @@ pub enum Mutant {
     DiscardTrustsPreview,
     /// A final discard removes the message before the function has written the row.
     DiscardRemovesFirst,
+    /// A commit puts no head, so the relay has only the records of the rows and their sequences.
+    NoHead,
+    /// The relay takes a row for published if a consistent read misses it.
+    PlainRead,
 }
 
 impl Mutant {
     /// All mutants with a mistake.
-    pub const ALL: [Self; 31] = [
+    pub const ALL: [Self; 33] = [
         Self::DualWrite,
         Self::CheckThenInsert,
         Self::AcknowledgeFirst,
@@ -106,6 +110,8 @@ impl Mutant {
         Self::DiscardWithoutRow,
         Self::DiscardTrustsPreview,
         Self::DiscardRemovesFirst,
+        Self::NoHead,
+        Self::PlainRead,
     ];
 
     /// Returns the name, whether the relay is replaced, and the consumers that are replaced.
@@ -144,6 +150,8 @@ impl Mutant {
             Self::DiscardWithoutRow => ("discard-without-row", false, &[]),
             Self::DiscardTrustsPreview => ("discard-trusts-preview", false, &[]),
             Self::DiscardRemovesFirst => ("discard-removes-first", false, &[]),
+            Self::NoHead => ("no-head", false, &[]),
+            Self::PlainRead => ("plain-read", false, &[]),
         }
     }
 
@@ -176,6 +184,10 @@ impl Mutant {
 
     pub(crate) fn concerns_discards(self) -> bool {
         matches!(self, Self::DiscardWithoutRow | Self::DiscardTrustsPreview | Self::DiscardRemovesFirst)
+    }
+
+    pub(crate) fn concerns_order(self) -> bool {
+        matches!(self, Self::NoHead | Self::PlainRead)
     }
 
     pub(crate) fn replaces_producer(self) -> bool {

@@ -18,6 +18,7 @@ use crate::latency::{self, about};
 use crate::mutants::Mutant;
 use crate::plan::{Failure, Target};
 use crate::request_hash::Traced;
+use crate::streams::is_head;
 use crate::world::{TIMERS, World, lock, pause};
 
 /// How long the sweeper needs for a row that stands for 200, at 2,000 rows per second.
@@ -170,7 +171,7 @@ impl Store for Network {
         }
         if self.0.has_unset_fields() {
             let puts = actions.iter_mut().filter_map(|action| action.put.as_mut());
-            for put in puts.filter(|put| put.table_name == "outbox") {
+            for put in puts.filter(|put| put.table_name == "outbox" && !is_head(&put.item)) {
                 put.item.insert("published_at".to_owned(), AttributeValue::Null(true));
             }
         }
@@ -189,12 +190,7 @@ impl Store for Network {
             let begun = charge(&world, &actions, &items).and_then(|()| lock(&world.transactions).begin(&items, &token));
             about(held).await;
             begun?;
-            let has_events = actions.iter().any(|action| action.put().is_some_and(|put| put.table_name == "outbox"));
-            let result = world.commit(actions, &items, &token).await;
-            if has_events {
-                world.outbox_written.notify_one();
-            }
-            result
+            world.commit(actions, &items, &token).await
         })
     }
 
@@ -296,17 +292,21 @@ impl Store for Network {
 
     fn delete_batch<'a>(&'a self, table: &'a str, mut keys: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
         self.trace(|| ("delete", table, keys.trace()));
-        let (tables, table) = (self.0.tables.clone(), table.to_owned());
+        let (world, table) = (Arc::clone(&self.0), table.to_owned());
         let mut failure = self.failure();
         let mut unprocessed = Vec::new();
         if failure == Some(Failure::Throttles) && keys.len() > 1 {
             // DynamoDB deletes some of the items.
             (unprocessed, failure) = (keys.split_off(keys.len().div_ceil(2)), None);
         }
-        self.send(
-            latency::BATCH_WRITE,
-            failure,
-            async move { tables.delete_batch(&table, keys).await.map(|_| unprocessed) },
-        )
+        self.send(latency::BATCH_WRITE, failure, async move {
+            // DynamoDB deletes no item that a transaction holds.
+            unprocessed
+                .extend(keys.extract_if(.., |key| lock(&world.transactions).check(&item_name(&table, key)).is_err()));
+            if !keys.is_empty() {
+                world.tables.delete_batch(&table, keys).await?;
+            }
+            Ok(unprocessed)
+        })
     }
 }

@@ -12,7 +12,9 @@ use crate::claims::{self, Claims};
 use crate::discards::{self, Discards};
 use crate::journal::{Entry, story};
 use crate::mutants::Mutant;
+use crate::order::{self, Ordered};
 use crate::plan::Plan;
+use crate::streams::Stream;
 use crate::topology::Subscriber;
 use crate::world::World;
 use crate::{deployments, functions, lambda, producer, requests, restores, stalls, streams, timers};
@@ -86,6 +88,10 @@ pub(crate) fn in_virtual_time<T>(seed: u64, work: impl Future<Output = T>) -> T 
 }
 
 fn simulate(plan: &Plan, mutant: Option<Mutant>, keeps_journal: bool) -> Report {
+    if mutant.is_some_and(Mutant::concerns_order) {
+        let Ordered { events, findings, .. } = overlap_commits(plan, mutant);
+        return Report { events, findings, ..Report::default() };
+    }
     if mutant.and_then(Mutant::flaw).is_some() {
         return Report { findings: race_cancels(plan, mutant).findings, ..Report::default() };
     }
@@ -104,8 +110,15 @@ fn simulate(plan: &Plan, mutant: Option<Mutant>, keeps_journal: bool) -> Report 
     if mutant.is_none() && !plan.is_measured() {
         report.findings.extend(race_cancels(plan, None).findings);
         report.findings.extend(in_virtual_time(plan.seed, stalls::simulate(plan)));
+        report.findings.extend(overlap_commits(plan, None).findings);
     }
     report
+}
+
+/// Runs only the writers that overlap on one aggregate, with the faults of a plan.
+#[must_use]
+pub fn overlap_commits(plan: &Plan, mutant: Option<Mutant>) -> Ordered {
+    in_virtual_time(plan.seed, order::simulate(plan, mutant))
 }
 
 /// Runs only the final discards, with the faults of a plan.
@@ -186,7 +199,10 @@ fn simulate_system(plan: &Plan, mutant: Option<Mutant>, keeps_journal: bool) -> 
 }
 
 fn start_services(world: &Arc<World>) {
-    spawn_local(streams::relay(Arc::clone(world)));
+    spawn_local(streams::relay(
+        Arc::clone(world),
+        if world.has_heads() { Stream::Scattered } else { Stream::ByAggregate },
+    ));
     spawn_local(deployments::disturb(Arc::clone(world)));
     // It would repair the naive relays.
     if !world.mutant.is_some_and(|mutant| mutant.replaces_relay()) {

@@ -15,7 +15,7 @@ use crate::plain_json;
 use crate::plan::{Failure, Target};
 use crate::sns_attributes::Treatment;
 use crate::topology::{Subscriber, Topic};
-use crate::world::{World, millis, pause, random};
+use crate::world::{World, lock, millis, pause, random};
 
 /// What the library needs to publish.
 #[derive(Debug, Clone)]
@@ -116,6 +116,9 @@ fn copy(world: &World, topic: Topic, message: &Outgoing, is_repeated: bool) {
     let Outgoing { body, group_id, deduplication_id, .. } = message;
     let event = fact(body).map(|fact| fact.name).unwrap_or_default();
     world.note(&event, None, || format!("published to {topic:?}"));
+    if topic.is_fifo() {
+        lock(&world.published).accepted.push(event);
+    }
     let subscribers = Subscriber::ALL.into_iter().filter(|subscriber| world.is_subscribed(*subscriber));
     let shop = (world.has_shop() && topic != Topic::Mails).then_some(Subscriber::Shop);
     for subscriber in subscribers.filter(|subscriber| world.plan.subscription(*subscriber) == topic).chain(shop) {

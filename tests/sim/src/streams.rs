@@ -1,16 +1,18 @@
 //! The stream of the outbox table, its mapping to the relays, and the schedule of the sweeper.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use aws_sdk_dynamodb::types::AttributeValue;
 use oncebox::dynamodb::Item;
-use oncebox_testing::Change;
+use oncebox_testing::{Change, StreamRecord};
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tokio::task::spawn_local;
 
+use crate::audit::string;
+use crate::conflicts::item_name;
 use crate::functions::{self, RelayProcess, SweeperProcess};
 use crate::lambda::run;
 use crate::plan::Target;
@@ -28,17 +30,34 @@ const MAX_AGE: u64 = 6 * 3_600_000;
 const STREAM_RETENTION: u64 = 24 * 3_600_000;
 pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A new outbox row.
+/// Which order the records of different items have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stream {
+    /// An aggregate has one shard, and only the records of one transaction are swapped. Rows without a head depend on that.
+    ByAggregate,
+    /// None, which is all that AWS promises. The items of an aggregate are in different shards.
+    Scattered,
+    /// None, and a record can arrive before its item is applied.
+    Early,
+}
+
+/// A new outbox row, or a head.
 #[derive(Debug, Clone)]
 pub(crate) struct Record {
     /// Unique only in its shard.
     pub(crate) sequence_number: usize,
     pub(crate) written_at: u64,
+    pub(crate) change: Change,
     pub(crate) row: Item,
 }
 
-/// Reads the stream, and gives each new row to the relay of its topic. Each relay and shard has its own checkpoint.
-pub(crate) async fn relay(world: Arc<World>) {
+pub(crate) fn is_head(item: &Item) -> bool {
+    string(item, "sk") == "#head"
+}
+
+/// Reads the stream, and gives each new row to the relay of its topic, and each head to that of the FIFO topic. Each relay and shard has
+/// its own checkpoint.
+pub(crate) async fn relay(world: Arc<World>, stream: Stream) {
     let start = |is_fifo| {
         let world = Arc::clone(&world);
         move |_| {
@@ -54,26 +73,47 @@ pub(crate) async fn relay(world: Arc<World>) {
         pause(50..300).await;
         let records = world.tables.stream_after("outbox", read);
         read += records.len();
-        unapplied.extend(records.into_iter().filter(|record| record.change == Change::Insert));
+        let passes_filter = |record: &StreamRecord| {
+            record.change == Change::Insert || record.change == Change::Modify && is_head(&record.keys)
+        };
+        unapplied.extend(records.into_iter().filter(passes_filter));
         // A row enters the stream when it is applied. Its transaction then wakes this loop again.
+        let is_applied = |record: &mut StreamRecord| world.unapplied_item("outbox", &record.keys).is_none();
         let mut records =
-            Vec::from_iter(unapplied.extract_if(.., |record| world.unapplied_item("outbox", &record.keys).is_none()));
-        for next in 1..records.len() {
-            // DynamoDB can write the records of a transaction in any order.
-            let (first, second) = (&records[next - 1], &records[next]);
-            if first.written_at == second.written_at && first.keys["pk"] == second.keys["pk"] && fastrand::bool() {
-                records.swap(next - 1, next);
-            }
+            Vec::from_iter(unapplied.extract_if(.., |record| stream == Stream::Early || is_applied(record)));
+        if stream == Stream::ByAggregate {
+            swap_within_transactions(&mut records);
+        } else {
+            shuffle_items(&mut records);
         }
-        for record in records {
-            let row = record.new_image.unwrap();
-            let shard = row["pk"].as_s().unwrap().bytes().map(usize::from).sum::<usize>() % SHARDS;
-            let is_fifo = Topic::Ledger == functions::topic(row["route"].as_s().unwrap());
+        for StreamRecord { change, new_image, .. } in records {
+            let row = new_image.unwrap();
+            let key =
+                if stream == Stream::ByAggregate { string(&row, "pk").to_owned() } else { item_name("outbox", &row) };
+            let shard = key.bytes().map(usize::from).sum::<usize>() % SHARDS;
+            let is_fifo = is_head(&row) || Topic::Ledger == functions::topic(string(&row, "route"));
             let (shard, position) = &mut relays[usize::from(is_fifo)][shard];
             *position += 1;
-            shard.send(Record { sequence_number: *position, written_at: world.now(), row }).unwrap();
+            shard.send(Record { sequence_number: *position, written_at: world.now(), change, row }).unwrap();
         }
     }
+}
+
+fn swap_within_transactions(records: &mut [StreamRecord]) {
+    for next in 1..records.len() {
+        let (first, second) = (&records[next - 1], &records[next]);
+        if first.written_at == second.written_at && first.keys["pk"] == second.keys["pk"] && fastrand::bool() {
+            records.swap(next - 1, next);
+        }
+    }
+}
+
+/// Keeps only the order of the records of each item.
+fn shuffle_items(records: &mut [StreamRecord]) {
+    let mut places = BTreeMap::new();
+    records.sort_by_cached_key(|record| {
+        *places.entry(item_name("outbox", &record.keys)).or_insert_with(|| fastrand::u32(..))
+    });
 }
 
 /// Invokes a relay with the records of one shard, in order, and with failed records again.
@@ -145,7 +185,7 @@ pub(crate) fn stream_event(batch: &[Record]) -> String {
         let image: Map<String, Value> =
             record.row.iter().map(|(name, value)| (name.clone(), attribute(value))).collect();
         let change = json!({ "SequenceNumber": record.sequence_number.to_string(), "NewImage": image });
-        json!({ "eventName": "INSERT", "awsRegion": "eu-central-1", "dynamodb": change })
+        json!({ "eventName": record.change.event_name(), "awsRegion": "eu-central-1", "dynamodb": change })
     });
     json!({ "Records": records.collect::<Vec<_>>() }).to_string()
 }

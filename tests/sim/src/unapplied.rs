@@ -49,6 +49,13 @@ impl World {
         let late = lateness.into_iter().zip(items).zip(&actions).filter(|((late, _), _)| *late > 0);
         let mut late = Vec::from_iter(late.map(old));
 
+        let has_events = actions.iter().any(|action| action.put().is_some_and(|put| put.table_name == "outbox"));
+        let wake_stream = || {
+            if has_events {
+                self.outbox_written.notify_one();
+            }
+        };
+
         let result = self.tables.transact(actions, token).await;
         late.retain(|_| result.is_ok());
         late.sort_by_key(|(late, ..)| *late);
@@ -60,10 +67,12 @@ impl World {
         for item in items.iter().filter(|item| times.iter().all(|(_, late)| late != *item)) {
             lock(&self.transactions).release(item);
         }
+        wake_stream();
         for (time, item) in times {
             sleep_until(time).await;
             lock(&self.unapplied).0.remove(&item);
             lock(&self.transactions).release(&item);
+            wake_stream();
         }
         lock(&self.transactions).end(token);
         result

@@ -25,6 +25,7 @@ use crate::journal::Journal;
 use crate::mutants::Mutant;
 use crate::naive::NaiveState;
 use crate::oracle::{Case, Observed};
+use crate::order::Published;
 use crate::plan::{Failure, Fault, Plan, Target};
 use crate::provider::Ledger;
 use crate::requests::{self, Answer};
@@ -68,6 +69,7 @@ pub(crate) struct World {
     pub(crate) skips_wait: Mutex<fn() -> bool>,
     pub(crate) write_units: Mutex<WriteUnits>,
     pub(crate) outbox_written: Notify,
+    pub(crate) published: Mutex<Published>,
     queues: BTreeMap<Subscriber, Queue>,
     pub(crate) provider: Mutex<Ledger>,
     pub(crate) answers: Mutex<Vec<Answer>>,
@@ -119,6 +121,7 @@ impl World {
             due_index: Mutex::default(),
             interventions: Mutex::default(),
             outbox_written: Notify::new(),
+            published: Mutex::default(),
             provider: Mutex::default(),
             answers: Mutex::default(),
             naive: Mutex::default(),
@@ -157,6 +160,11 @@ impl World {
     /// Returns how many days published outbox rows are kept.
     pub(crate) fn keep_days(&self) -> u16 {
         u16::from(self.plan.seed.is_multiple_of(3) && self.mutant.is_none_or(|mutant| mutant == Mutant::NoReceipts))
+    }
+
+    /// Returns whether the API puts heads. Otherwise, its rows are like those of oncebox 0.3 and of other languages.
+    pub(crate) fn has_heads(&self) -> bool {
+        self.mutant.map_or(self.plan.is_measured() || self.plan.seed % 5 != 4, |mutant| !mutant.replaces_relay())
     }
 
     /// Returns whether the shop runs, and is restored.

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use oncebox_sim::{
     Failure, Fault, Finding, Meeting, Mutant, Plan, Problem, Subscriber, Target, discard_finally, explain,
-    provider_outage, run, short_load_figure,
+    overlap_commits, provider_outage, run, short_load_figure,
 };
 
 /// Plans that are small enough for every run of the tests.
@@ -91,6 +91,17 @@ fn a_final_discard_holds_beside_copies_crashes_calls_rollbacks_and_restores() {
     assert_eq!(met, Meeting::ALL.into());
 }
 
+#[test]
+fn a_fifo_topic_gets_overlapping_commits_in_their_order() {
+    let (mut events, mut shared) = (0, 0);
+    for plan in (1..=12).map(Plan::without_outages) {
+        let ordered = overlap_commits(&plan, None);
+        assert_eq!(ordered.findings, [], "seed {}", plan.seed);
+        (events, shared) = (events + ordered.events, shared + ordered.shared);
+    }
+    assert!(events > 1_000 && shared > 10, "{events} events, {shared} shared transactions");
+}
+
 /// The shop has the faults of billing.
 #[test]
 fn a_repeating_timer_has_every_beat_once_through_an_outage_and_restores() {
@@ -135,6 +146,7 @@ fn the_mistake_of_every_mutant_is_found() {
             Mutant::DiscardWithoutRow => &[Problem::ActedAfterDiscard],
             Mutant::DiscardTrustsPreview => &[Problem::HiddenByDiscard],
             Mutant::DiscardRemovesFirst => &[Problem::RemovedByFailedDiscard],
+            Mutant::NoHead | Mutant::PlainRead => &[Problem::OutOfOrder],
             _ => &Problem::ALL,
         };
         let is_expected = |finding: &Finding| expected.contains(&finding.problem);

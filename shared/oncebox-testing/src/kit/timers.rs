@@ -50,7 +50,8 @@ impl Kit {
     /// Runs the firing function once, and returns whether it has fired every timer that was due.
     pub(crate) async fn fire_timers(&self) -> bool {
         let publisher = Arc::new(MemoryPublisher::default());
-        let sweeper = Sweeper::new(self.database(), publisher, self.setting("OUTBOX_TABLE"), Routes::default());
+        let routes = self.settings().parse_or("ROUTES", Routes::default());
+        let sweeper = Sweeper::new(self.database(), publisher, self.setting("OUTBOX_TABLE"), routes);
         let sweeper =
             sweeper.fire_timers(self.setting("TIMERS_TABLE")).look_ahead(Duration::ZERO).format(self.format());
         let swept = sweeper.sweep(Deadline::after(self.database().now(), TIMEOUT)).await;

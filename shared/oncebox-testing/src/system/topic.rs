@@ -12,7 +12,7 @@ use super::setup::Process;
 use super::subscription::Subscription;
 use crate::invocation::History;
 use crate::kit::{Kit, SentMessage, SqsMessage};
-use crate::memory::Change;
+use crate::memory::{Change, StreamRecord};
 
 type Subscriber = (Rc<dyn Process>, Subscription);
 
@@ -69,7 +69,10 @@ impl Topic {
     pub(super) fn relay(&mut self) {
         let records = self.kit.memory().stream_after(self.kit.setting("OUTBOX_TABLE"), self.streamed);
         self.streamed += records.len();
-        for row in records.into_iter().filter(|record| record.change == Change::Insert) {
+        // This stream has the order of the commits, so it needs no heads.
+        let is_head =
+            |record: &StreamRecord| record.keys.get("sk").is_some_and(|sk| sk.as_s().is_ok_and(|sk| sk == "#head"));
+        for row in records.into_iter().filter(|record| record.change == Change::Insert && !is_head(record)) {
             let stored = row.new_image.as_ref().and_then(StoredEvent::read);
             let Some((event, body)) = stored.and_then(|row| Some((Envelope::parse(&row.body).ok()?, row.body))) else {
                 fail(format_args!("the relay cannot publish the outbox row {:?}, which has no valid event", row.keys))

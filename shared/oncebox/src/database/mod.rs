@@ -1,5 +1,6 @@
 //! The store with retries, and with what all requests of one function share.
 
+pub(crate) mod applied;
 #[cfg(feature = "consumer")]
 pub(crate) mod pace;
 

@@ -10,7 +10,7 @@ use crate::dynamodb::WriteError;
 use crate::effect::Outgoing;
 use crate::event::{Cause, Emit};
 use crate::inbox::{InboxKey, Receipt};
-use crate::outbox::{Countdowns, Row, continue_chain};
+use crate::outbox::{Countdowns, Head, Row, continue_chain};
 use crate::planner::{INBOX_ROW, NotCommitted, PendingCommit};
 use crate::store::check_size;
 use crate::sync::lock;
@@ -69,6 +69,9 @@ impl Committer {
         explain: impl FnOnce(&WriteError) -> Attempt,
     ) -> Attempt {
         commit.set_time = Some(Receipt::set_time);
+        if let Some(outbox) = self.outbox.as_ref().filter(|_| !rows.is_empty()) {
+            commit.share_heads(|address| outbox.heads().at(address), Head::join);
+        }
         if !countdowns.is_empty() {
             let countdowns = countdowns.clone();
             commit.restart_timers = Some(Box::new(move |actions, now| countdowns.restart(actions, now)));
@@ -144,7 +147,9 @@ impl Committer {
         let (mut rows, mut actions): (Vec<_>, Vec<_>) =
             outgoing.events.into_iter().map(add).collect::<Result<_, _>>()?;
 
-        outbox.routes.report_swaps(&rows);
+        if let Some(problem) = outbox.heads().missing_for(&rows) {
+            return Err(Verdict::Transient(problem));
+        }
 
         let mut countdowns = Countdowns::default();
         for mut timer in outgoing.timers {
@@ -158,6 +163,7 @@ impl Committer {
             }
             rows.extend(outbox.change_timer(timer, &mut actions, &mut countdowns).map_err(Verdict::Permanent)?);
         }
+        outbox.heads().add(&rows, &mut actions, outbox.database.now()).map_err(Verdict::Permanent)?;
         Ok((OutboxRows { rows, countdowns, timer_check: None }, actions))
     }
 }

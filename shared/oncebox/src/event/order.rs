@@ -1,7 +1,7 @@
 //! Puts the events of one entity in the order of their sequences, for the relay, the sweeper, replays and FIFO consumers.
 //!
-//! Events are nearly in order already. DynamoDB can swap the stream records of a transaction, and event ids come from clocks
-//! that differ. The sequence corrects that, with two exceptions:
+//! It serves events whose order no head has given. These are nearly in order already, but DynamoDB can swap the stream records of
+//! different rows, and event ids come from clocks that differ. The sequence corrects that, with two exceptions:
 //!
 //! * An event without a sequence, such as that of a timer, keeps its place.
 //! * An entity that is deleted and created again counts from the beginning. The times show that: an event with a lower sequence

@@ -103,8 +103,6 @@ mistakes! {
         "Give each timer of an entity a name of its own.";
     AttributeDropped = "attribute-dropped", Stop,
         "Give the emitted event fewer message attributes of its own.";
-    EventsCanSwap = "events-can-swap", Stop,
-        "Emit one event that has both changes, or emit the second one in another commit.";
 
     // Decoders.
     DecoderSkipped = "decoder-skipped", Stop,

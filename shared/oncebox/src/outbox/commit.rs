@@ -29,7 +29,7 @@ use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 
 use super::once::KeyUse;
-use super::{Countdowns, Destination, Format, Routes, Row, Transaction, unkeyed};
+use super::{Countdowns, Format, Heads, Routes, Row, Transaction, unkeyed};
 use crate::dynamodb::{CancelCode, CancelReason, Database, Item, StoreError, Table, WriteError};
 use crate::effect::{Outgoing, get_without_run};
 use crate::event::Emit;
@@ -115,7 +115,7 @@ impl OutdatedRead {
 struct PreparedCommit<'a> {
     /// The outbox's database, or that of the inbox if the transaction has a request.
     database: &'a Database,
-    /// The business writes with their checks, then the events, then the timers, and last the inbox row of the request.
+    /// The business writes with their checks, then the events, then the timers, then the heads, and last the inbox row of the request.
     actions: Vec<TransactWriteItem>,
     /// The guards of the business writes, and what is needed to build those writes again.
     intents: Vec<Intent>,
@@ -186,7 +186,7 @@ pub enum CommitError {
     /// An event or the transaction is invalid, so the same transaction will never succeed.
     #[error("nothing was written: {0}")]
     Invalid(String),
-    /// The outbox lacks a route, the inbox table or the timers table. The same request can succeed after that setting is added, so
+    /// The outbox lacks a route, the inbox table, the timers table or [format 10](Format). The same request can succeed after that setting is added, so
     /// HTTP APIs return 500.
     #[error("nothing was written: {0}")]
     Misconfigured(String),
@@ -270,7 +270,8 @@ impl Outbox {
     }
 
     /// Sets the relay's routes, so that an event without a route, or one that a destination would reject, fails the
-    /// commit. Without routes, an event can have the 256 KiB of an SNS topic.
+    /// commit. Without routes, an event can have the 256 KiB of an SNS topic, and a FIFO destination can get the events
+    /// of overlapping commits in either order.
     #[must_use]
     pub fn routes(mut self, routes: Routes) -> Self {
         self.routes = Arc::new(routes);
@@ -442,7 +443,9 @@ impl Outbox {
             rows.push(row);
             actions.push(put);
         }
-        self.routes.report_swaps(&rows);
+        if let Some(problem) = self.heads().missing_for(&rows) {
+            return Err(Misconfigured(problem));
+        }
         let event_ids: Vec<String> = rows.iter().map(|row| row.event_id.clone()).collect();
 
         let mut countdowns = Countdowns::default();
@@ -452,6 +455,7 @@ impl Outbox {
             }
             rows.extend(self.change_timer(change, &mut actions, &mut countdowns).map_err(Invalid)?);
         }
+        self.heads().add(&rows, &mut actions, self.database.now()).map_err(Invalid)?;
 
         let mut database = &self.database;
         let request = request.map(|key| if stores_result { Committed::stored_in(key, &event_ids) } else { key });
@@ -587,6 +591,10 @@ impl Outbox {
         }
     }
 
+    pub(crate) fn heads(&self) -> Heads<'_> {
+        Heads { table: &self.table, routes: &self.routes, format: self.format }
+    }
+
     /// Returns why the routes of this deployment cannot publish an event, if they have none for it.
     pub(crate) fn missing_route(&self, event: &Emit) -> Option<String> {
         self.routes.missing(event.route_name(), event.event_type())
@@ -597,7 +605,7 @@ impl Outbox {
         let event_id = self.database.new_id().to_string();
         let interrupts_chain = event.hops > 0 && event.hops.is_multiple_of(RELAY_EVERY_HOPS);
         let mut row = self.checked_row(event, event_id, self.database.now())?;
-        let has_fifo = || self.routes.destinations_of(&row).iter().any(Destination::is_fifo);
+        let has_fifo = || self.routes.has_fifo(&row.route, &row.event_type);
         // Only the relay keeps the order of an aggregate.
         row.is_direct = self.publisher.is_some() && !has_fifo() && !interrupts_chain;
         row.keep_days = if row.is_direct { self.keep_days } else { 0 };

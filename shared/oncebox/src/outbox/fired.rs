@@ -14,7 +14,8 @@ use aws_sdk_dynamodb::types::{AttributeValue, ConditionCheck, Put, TransactWrite
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::names::{BODY, CREATED_AT, EVENT_TYPE, EXPIRES_AT, PK, REGION, ROUTE, SK};
+use super::head::position;
+use super::names::{BODY, COMMIT_POSITION, CREATED_AT, EVENT_TYPE, EXPIRES_AT, PK, REGION, ROUTE, SK};
 use super::timer::{MAX_KEY_BYTES, Scheduling, names};
 use super::{Routes, Row};
 use crate::dynamodb::{Item, WriteError};
@@ -62,7 +63,12 @@ impl FiredTimer {
         envelope.extensions.insert(FIRED_TIMER, serde_json::to_string(&timer).map_err(|error| error.to_string())?);
         let event = Row { body: envelope.to_json().map_err(|error| error.to_string())?, ..event.clone() };
         routes.check(&event)?;
-        check_size(&[event.put("outbox")?])?;
+        // The row also needs room for the flag that a head gives it.
+        let mut flagged = event.put("outbox")?;
+        if let Some(put) = &mut flagged.put {
+            put.item.insert(COMMIT_POSITION.to_owned(), string(position(&event.event_id, 0)));
+        }
+        check_size(&[flagged])?;
         Ok((event, timer))
     }
 

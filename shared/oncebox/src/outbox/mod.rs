@@ -32,6 +32,7 @@ mod destination;
 mod escape;
 pub(crate) mod fired;
 mod format;
+pub(crate) mod head;
 mod once;
 mod repeated;
 mod restored;
@@ -61,6 +62,7 @@ pub use destination::{Destination, InvalidRoutes};
 #[cfg(all(feature = "aws", feature = "relay"))]
 pub(crate) use escape::escaped_for_sns;
 pub use format::{Format, UnknownFormat};
+pub(crate) use head::{Head, Heads};
 pub use routes::Routes;
 pub(crate) use row::{Row, names};
 pub use transaction::Transaction;

@@ -1,10 +1,9 @@
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use super::destination::{Destination, InvalidRoutes, Service, TOPIC_BYTES};
 use super::escape::escaped_for_sns;
 use super::{Row, routes_json};
-use crate::mistakes::Mistake;
 use crate::store::{MAX_ITEM_BYTES, item_bytes};
 
 /// Maps events to destinations.
@@ -42,20 +41,9 @@ impl Routes {
         self.destinations(&row.route, &row.event_type)
     }
 
-    /// Reports two events of one transaction that a FIFO destination must get in their order. DynamoDB can swap their stream
-    /// records, and the relay sorts only those that it receives together.
-    pub(crate) fn report_swaps(&self, rows: &[Row]) {
-        let mut groups = HashSet::new();
-        for row in rows {
-            let mut fifo = self.destinations_of(row).iter().filter(|destination| destination.is_fifo());
-            if fifo.any(|destination| !groups.insert((destination.address(), &row.aggregate))) {
-                return Mistake::EventsCanSwap.report(format_args!(
-                    "one transaction emits {} after another event of the same aggregate, and their FIFO destination can get \
-                     them in either order",
-                    row.event_type
-                ));
-            }
-        }
+    /// Returns whether an event goes to a FIFO destination.
+    pub(crate) fn has_fifo(&self, route: &str, event_type: &str) -> bool {
+        self.destinations(route, event_type).iter().any(Destination::is_fifo)
     }
 
     /// Returns the destinations of all routes. One that several routes share is returned several times.

@@ -30,7 +30,10 @@ pub(crate) mod names {
     /// The addresses of the destinations that have accepted the event. Only rows that not every destination accepted
     /// have it.
     pub(crate) const ACCEPTED: &str = "accepted";
-    /// The sequence number of the row's stream record, padded to 40 digits, which is more than a number can have.
+    /// On a row that a head lists: the sort key of the first such row of its commit and aggregate, and its own index among them.
+    pub(crate) const COMMIT_POSITION: &str = "commit_position";
+    /// The sequence number of the row's stream record, padded to 40 digits, which is more than a number can have. A row that a head
+    /// lists has the number of the head's record, and its index there.
     pub(crate) const STREAM_POSITION: &str = "stream_position";
     /// `producer` on rows that their producer publishes itself. The relay publishes what it leaves behind.
     pub(crate) const PUBLISHER: &str = "publisher";
@@ -65,6 +68,8 @@ pub(crate) struct Row {
     pub(crate) created_at: i64,
     /// The addresses of the destinations that have accepted the event, if another one did not.
     pub(crate) accepted: Option<Vec<String>>,
+    /// Where the row is in its commit, if a head lists it.
+    pub(crate) commit_position: Option<String>,
     /// Where the row is in the stream, if the relay has stored that.
     pub(crate) stream_position: Option<String>,
     /// Whether the producer publishes the event itself, right after the commit.
@@ -143,6 +148,7 @@ impl Row {
             region: optional(names::REGION).filter(|region| !region.is_empty()),
             created_at: attributes.number(names::CREATED_AT).unwrap_or_default(),
             accepted: None,
+            commit_position: optional(names::COMMIT_POSITION),
             stream_position: optional(names::STREAM_POSITION),
             is_direct: attributes.string(names::PUBLISHER).is_some(),
             keep_days: attributes.number(names::KEEP_DAYS).unwrap_or_default(),

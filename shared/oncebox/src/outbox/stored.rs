@@ -1,5 +1,6 @@
 use jiff::Timestamp;
 
+use super::head::split_position;
 use super::{Row, names};
 use crate::dynamodb::Item;
 use crate::event::Envelope;
@@ -31,6 +32,9 @@ pub struct StoredEvent {
     pub published_at: Option<i64>,
     /// The destinations that have accepted an unpublished event.
     pub accepted: Vec<String>,
+    /// Sorts the events of an aggregate in the order of their commits. Only an event of a FIFO destination in format 10 has it, once
+    /// the relay has received that event.
+    pub commit_order: Option<String>,
 }
 
 impl StoredEvent {
@@ -48,6 +52,7 @@ impl StoredEvent {
             created_at: row.written_at().or(occurred_at).map(Timestamp::as_millisecond).unwrap_or_default(),
             published_at: Row::published_at(item),
             accepted: row.accepted.unwrap_or_default(),
+            commit_order: row.stream_position.filter(|position| split_position(position).is_some()),
             aggregate: row.aggregate,
             event_id: row.event_id,
             event_type: row.event_type,

@@ -15,6 +15,8 @@ pub(crate) const INBOX_ROW: usize = 0;
 pub(crate) const FIRST_WRITE: usize = INBOX_ROW + 1;
 
 type RestartTimers = Box<dyn Fn(&mut [TransactWriteItem], Timestamp) + Send + Sync>;
+/// Returns the one action that has the effect of an earlier and a later one, if there is such an action.
+type Join = fn(&TransactWriteItem, &TransactWriteItem) -> Option<TransactWriteItem>;
 
 /// It is always in a box, because it passes through many futures and collections.
 #[derive(Default)]
@@ -44,6 +46,8 @@ pub(crate) struct PendingCommit {
     pub(crate) set_time: Option<fn(&mut TransactWriteItem, i64)>,
     /// Lets its timers among the actions of a transaction count from the time at which that is sent.
     pub(crate) restart_timers: Option<RestartTimers>,
+    /// Joins its heads with those of the earlier members of a group.
+    pub(super) join: Option<Join>,
 }
 
 pub(super) fn has_condition(action: &TransactWriteItem) -> bool {
@@ -83,6 +87,16 @@ impl PendingCommit {
             max_group: usize::MAX,
             ..Self::with(actions, intents)
         })
+    }
+
+    /// Lets it take turns for the heads among its actions, for which `head` returns an id. In a group, a head folds as the change
+    /// of a timer does, except that `join` keeps the rows of the earlier members.
+    pub(crate) fn share_heads(&mut self, head: impl Fn(Address<'_>) -> Option<ItemId>, join: Join) {
+        for (intent, action) in self.intents.iter_mut().zip(&self.actions).skip(self.writes) {
+            let Some(item) = Address::of(action).and_then(&head) else { continue };
+            self.lanes.push(Lane::of(&item));
+            (*intent, self.join) = (Intent::timer(item, false), Some(join));
+        }
     }
 
     fn with(actions: Vec<TransactWriteItem>, intents: Vec<Intent>) -> Self {

@@ -89,6 +89,10 @@ impl Group {
         for (position, (intent, action)) in commit.intents.iter().zip(&commit.actions).enumerate() {
             let Some(item) = intent.item.as_ref().filter(|_| intent.can_fold()) else { continue };
             let Some(write) = &intent.typed else {
+                let action = match (self.net(item), commit.join) {
+                    (Some(NetWrite::Timer(earlier)), Some(join)) => &join(earlier, action).ok_or(Misfit::EndsGroup)?,
+                    _ => action,
+                };
                 let net = NetWrite::Timer(Box::new(action.clone()));
                 trials.push(Trial { position, item, write: None, net, failure: None });
                 continue;

@@ -40,7 +40,7 @@ pub(super) struct GroupMember {
 pub(super) enum NetWrite {
     /// `was_returned` says that its copy came with the failure of a transaction.
     Item { fold: Box<Fold>, was_returned: bool },
-    /// The last change of a timer.
+    /// The last change of a timer, or the head that lists the outbox rows of all members.
     Timer(Box<TransactWriteItem>),
 }
 

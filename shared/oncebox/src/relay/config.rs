@@ -33,7 +33,7 @@ pub struct Config {
 
 impl Config {
     /// Reads the settings. With `SWEEP=timers`, the sweeper [fires the timers](Sweeper::fire_timers) of `TIMERS_TABLE`, and
-    /// needs neither `QUARANTINE_TABLE` nor `ROUTES`.
+    /// needs no `QUARANTINE_TABLE`. It then needs `ROUTES` only to keep the order of events that have a FIFO destination.
     #[must_use]
     pub fn read(reader: &mut Reader) -> Self {
         let timers = read_timers(reader);
@@ -42,7 +42,7 @@ impl Config {
             name: reader.optional("AWS_LAMBDA_FUNCTION_NAME"),
             outbox_table: reader.string("OUTBOX_TABLE"),
             quarantine_table: if publishes { reader.string("QUARANTINE_TABLE") } else { String::new() },
-            routes: publishes.then(|| reader.parse("ROUTES")).flatten().unwrap_or_default(),
+            routes: if publishes { reader.parse("ROUTES") } else { reader.optional("ROUTES") }.unwrap_or_default(),
             keep_days: reader.parse_or("OUTBOX_KEEP_DAYS", 0),
             sweep_after: Duration::from_secs(reader.parse_or("SWEEP_AFTER_SECONDS", 300)),
             region: reader.optional("AWS_REGION"),

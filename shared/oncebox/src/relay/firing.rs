@@ -10,21 +10,21 @@
 //!
 //! A row that can never be fired moves to a shard of its own, which every run reads beside the others.
 
-use std::collections::HashSet;
-use std::sync::Mutex;
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
 use futures::future::join_all;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use jiff::Timestamp;
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex as Turn, OwnedMutexGuard, Semaphore};
 
 use super::sweep::{Settings, Swept};
 use crate::dynamodb::{Database, Item, StoreError, WriteError};
 use crate::outbox::fired::FiredTimer;
 use crate::outbox::timer::{DAMAGED_SHARD, Scheduling, due_at, key_of, names, not_built};
-use crate::outbox::{Format, Row, names::PK};
+use crate::outbox::{Format, Heads, Row, names::PK};
 use crate::store::attributes::{Attributes, UpdateExpression, number, string};
 use crate::store::place::Place;
 use crate::store::{check_size, item_bytes};
@@ -57,6 +57,8 @@ struct Firing<'a> {
     kilobytes: Semaphore,
     /// The aggregates whose last timer has failed.
     failing: Mutex<HashSet<String>>,
+    /// The aggregates whose head a timer puts. Their other timers wait, because the transactions would cancel each other.
+    turns: Mutex<HashMap<String, Weak<Turn<()>>>>,
     swept: Mutex<Swept>,
 }
 
@@ -90,6 +92,7 @@ pub(super) async fn run(
         deadline,
         kilobytes: Semaphore::new(MAX_KILOBYTES),
         failing: Mutex::default(),
+        turns: Mutex::default(),
         swept: Mutex::new(Swept { is_complete: true, ..Swept::default() }),
     };
     let shards = join_all((0..=DAMAGED_SHARD).map(|shard| run.fire_shard(shard))).await;
@@ -171,9 +174,13 @@ impl Firing<'_> {
         if event.is_of_other_region(self.settings.region.as_deref()) {
             return Fate::OtherRegion;
         }
+        let Settings { table, routes, format, .. } = self.settings;
+        let heads = Heads { table: &table.name, routes, format: *format };
+        let _turn = if heads.lists(&event) { Some(self.take_turn(&event.aggregate).await) } else { None };
         let sent = async {
             let (event, end) = self.end_waiting(event, row)?;
-            let actions = [end, event.put(&self.settings.table.name).map_err(not_built)?];
+            let mut actions = vec![end, event.put(&table.name).map_err(not_built)?];
+            heads.add(&[event], &mut actions, self.database.now()).map_err(not_built)?;
             check_size(&actions)
                 .map_err(|problem| WriteError::Rejected { code: "size".into(), source: problem.into() })?;
             crate::fault::point("timer-before-fire");
@@ -191,6 +198,17 @@ impl Firing<'_> {
             }
             Err(error) => Fate::Failed(redacted_message(&error)),
         }
+    }
+
+    async fn take_turn(&self, aggregate: &str) -> OwnedMutexGuard<()> {
+        let turn = {
+            let mut turns = lock(&self.turns);
+            turns.retain(|_, turn| turn.strong_count() > 0);
+            let turn = turns.get(aggregate).and_then(Weak::upgrade).unwrap_or_default();
+            turns.insert(aggregate.to_owned(), Arc::downgrade(&turn));
+            turn
+        };
+        turn.lock_owned().await
     }
 
     /// Returns the event as it is published, and the action that takes its timer out of the index.

@@ -21,8 +21,10 @@ mod aws_publisher;
 mod chunks;
 mod config;
 mod direct;
+mod due;
 mod firing;
 mod health;
+mod order;
 mod publication;
 mod publisher;
 #[expect(clippy::module_inception, reason = "the relay itself")]

@@ -2,7 +2,8 @@
 
 use std::collections::HashSet;
 
-use crate::outbox::{Destination, Row};
+use super::stream::Place;
+use crate::outbox::{Destination, Row, head};
 
 const UNREADABLE_ATTRIBUTES: &str = "the body names message attributes, but is no valid JSON, for example because of NaN; a \
     filter would drop the event without them, so edit the body and redrive it";
@@ -17,8 +18,8 @@ pub(super) struct Publication<'a> {
     /// Empty if the row has no route, so that it stays in the outbox until it has one.
     pub(super) destinations: &'a [Destination],
     pub(super) states: Vec<RowState>,
-    /// The sequence number of the row's stream record, which only the relay knows.
-    pub(super) record: Option<&'a str>,
+    /// The row's place in the stream, which only the relay knows.
+    pub(super) place: Option<Place<'a>>,
 }
 
 /// The state of a row at one destination.
@@ -54,7 +55,7 @@ impl<'a> Publication<'a> {
             false if row.has_unreadable_attributes => RowState::Rejected(UNREADABLE_ATTRIBUTES.to_owned()),
             false => RowState::Unsent,
         };
-        Self { row, destinations, states: destinations.iter().map(state).collect(), record: None }
+        Self { row, destinations, states: destinations.iter().map(state).collect(), place: None }
     }
 
     /// Makes the row wait at the destinations that have not accepted an earlier row of its aggregate.
@@ -123,7 +124,14 @@ impl<'a> Publication<'a> {
 
     /// Returns the row's position in the stream, if it is known and not stored yet.
     pub(super) fn new_stream_position(&self) -> Option<String> {
-        self.record.filter(|_| self.row.stream_position.is_none()).map(|number| format!("{number:0>40}"))
+        let place = self.place.filter(|_| self.row.stream_position.is_none())?;
+        let record = format!("{:0>40}", place.sequence_number?);
+        Some(place.in_head.map(|index| head::position(&record, index)).unwrap_or(record))
+    }
+
+    /// Returns whether the relay has received the row from its head, and so in the order of the commits.
+    pub(super) fn is_from_head(&self) -> bool {
+        self.place.is_some_and(|place| place.in_head.is_some())
     }
 
     pub(super) fn has_error(&self) -> bool {

@@ -1,29 +1,24 @@
-use std::borrow::Cow;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lambda_events::event::streams::{DynamoDbBatchItemFailure, DynamoDbEventResponse};
 use futures::future;
 
+use super::due::DueRows;
 use super::health::{Health, Outages};
 use super::publication::{Outcome, Publication, RowState};
-use super::sender::{Sender, send_all};
-use super::stream::{RowChange, StreamRecord, parse_stream};
+use super::sender::Sender;
+use super::stream::{Place, StreamRecord, parse_stream};
 use super::table::{Finished, OutboxTable};
 use super::{InvocationError, Publisher};
 use crate::dynamodb::Database;
 use crate::lambda;
-use crate::outbox::{DIRECT_TIME, Destination, Routes, Row};
+use crate::outbox::{Destination, Routes};
 use crate::quarantine::table::Quarantine;
 use crate::telemetry::Metrics;
 use crate::time::Deadline;
 
-/// The age from which a row may have been published already, because Lambda delivers its record again or the sweeper
-/// was faster.
-const READ_AFTER: Duration = Duration::from_secs(2);
-/// Reads that are sent at the same time.
-const CONCURRENT_READS: usize = 32;
 /// Reserved at the end of the invocation for the response.
 pub(super) const RESPONSE_TIME: Duration = Duration::from_millis(100);
 /// Reserved before that for removing published rows.
@@ -34,8 +29,11 @@ const REMOVE_TIME: Duration = Duration::from_millis(400);
 /// If the relay crashes between the two steps, the row is published again with the same event id. If a standard
 /// destination does not accept a row, the relay leaves it to the [`Sweeper`](super::Sweeper) and continues.
 ///
-/// Events of one aggregate reach a FIFO destination in order. Later rows therefore wait until the destination accepts
-/// the first one. Several relays can share a table if each event has exactly one: the first relay that has published an
+/// With [format 10](crate::outbox::Format), the events of one aggregate reach a FIFO destination in the order of their commits. The
+/// filter of the stream's mapping must then also pass every record whose sort key is `#head`. Later rows wait until the destination
+/// accepts the first one.
+///
+/// Several relays can share a table if each event has exactly one: the first relay that has published an
 /// event deletes its row, and another one would then skip the event.
 ///
 /// # Examples
@@ -48,17 +46,6 @@ pub struct Relay {
     pub(super) table: OutboxTable,
     routes: Arc<Routes>,
     outages: Outages,
-}
-
-/// Identifies a stream record, for Lambda and for the order of rows.
-type SequenceNumber<'a> = Option<&'a str>;
-
-/// The state of a row in the table, which can be newer than its stream record.
-enum StoredRow {
-    Unpublished(Box<Row>),
-    Published,
-    Deleted,
-    Unknown,
 }
 
 /// Runs the relay as a Lambda function until the runtime stops.
@@ -124,52 +111,60 @@ impl Relay {
         let records = parse_stream(event)?;
         let table_deadline = deadline.minus(RESPONSE_TIME);
         let publish_deadline = table_deadline.minus(REMOVE_TIME);
-        let new = new_rows(&records);
-        let (rows, deleted) = self.unpublished(&new, publish_deadline).await;
+        let due = DueRows::find(&records, &self.routes, &self.table, publish_deadline).await;
 
         // Send each row to its destinations.
-        let publications = rows.iter().map(|&(record, ref row)| Publication {
-            record,
+        let publications = due.unpublished.iter().map(|(place, row)| Publication {
+            place: Some(*place),
             ..Publication::new(row, self.routes.destinations_of(row))
         });
         let mut publications: Vec<_> = publications.collect();
-        let lag = rows.last().and_then(|(_, row)| row.age(self.table.database.now())).unwrap_or_default();
+        let lag = due.unpublished.last().and_then(|(_, row)| row.age(self.table.database.now())).unwrap_or_default();
         let health = Health::of_relay(&self.outages, lag);
         self.sender.publish(&mut publications, publish_deadline, &health).await;
         crate::fault::point("relay-after-publish");
 
         // Remove only the rows that all destinations have accepted, and quarantine the rejected ones.
-        let finish = self.table.finish(&publications, table_deadline, stores_accepted);
-        let (finished, ()) = future::join(finish, self.table.restore(&deleted, table_deadline)).await;
+        let finish =
+            self.table.finish(&publications, self.heads_to_delete(&publications), table_deadline, stores_accepted);
+        let (finished, ()) = future::join(finish, self.table.restore(&due.deleted, table_deadline)).await;
         self.table.store_order(&publications, table_deadline).await;
 
         // Lambda or the sweeper retries the others.
-        let failures = failures(&publications, &finished);
-        self.report(&records, new.len(), &publications, &finished, failures.len(), &health);
+        let failures = failures(&due, &publications, &finished);
+        self.report(&records, &due, &publications, &finished, failures.len(), &health);
         respond(&records, &failures)
+    }
+
+    /// Returns the aggregates whose heads are deleted together with their published rows. If rows are kept, that would be a further
+    /// request, and the table's TTL removes the heads.
+    fn heads_to_delete<'a>(&self, publications: &[Publication<'a>]) -> BTreeSet<&'a str> {
+        let listed = publications.iter().filter(|publication| publication.row.commit_position.is_some());
+        let deleted =
+            listed.filter(|publication| self.table.keep_days == 0 && publication.outcome() == Outcome::Published);
+        deleted.map(|publication| publication.row.aggregate.as_str()).collect()
     }
 
     /// Emits the metrics of an invocation.
     fn report(
         &self,
         records: &[StreamRecord],
-        new_rows: usize,
+        due: &DueRows<'_>,
         publications: &[Publication<'_>],
         finished: &Finished,
         failures: usize,
         health: &Health,
     ) {
         let now = self.table.database.now();
-        let unreadable = records.iter().filter(|record| matches!(record.change, RowChange::Unreadable(_))).count();
         let mut metrics = Metrics::new("relay done", "relay", &self.table.owner);
         metrics.count("BatchSize", records.len());
         metrics.count("Published", finished.published);
         metrics.count("Quarantined", finished.quarantined);
-        metrics.count("Ignored", records.len() - new_rows - unreadable);
-        metrics.count("Unreadable", unreadable);
-        metrics.count("AlreadyPublished", new_rows - publications.len());
+        metrics.count("Ignored", due.ignored);
+        metrics.count("Unreadable", due.unreadable);
+        metrics.count("AlreadyPublished", due.already_published);
         metrics.count("Failed", failures);
-        metrics.count("LeftToSweeper", finished.unfinished.len() - failures);
+        metrics.count("LeftToSweeper", finished.unfinished.len() + due.unread.len() - failures);
         metrics.count("PublishRequests", health.requests());
         let published = publications.iter().filter(|publication| publication.outcome() == Outcome::Published);
         let lags = published.filter_map(|publication| publication.row.age(now));
@@ -177,89 +172,21 @@ impl Relay {
         metrics.emit(now);
         health.emit_metrics(now);
     }
-
-    /// Returns the rows that are still unpublished, and those that their producers have deleted.
-    ///
-    /// A filter in the stream's mapping could hide the rows that producers publish themselves. But every request of a
-    /// producer that takes more than 100 ms, as after a cold start, would then delay its event until a sweep. The relay
-    /// therefore reads such a row. If the row is newer than 100 ms, the rest of the batch waits for it too.
-    ///
-    /// A relay that keeps rows restores those that a producer has deleted. If Lambda redelivers the record of such a
-    /// row after it was quarantined, the relay restores that row as well.
-    async fn unpublished<'a>(
-        &self,
-        rows: &[(SequenceNumber<'a>, &'a Row)],
-        deadline: Deadline,
-    ) -> (Vec<(SequenceNumber<'a>, Cow<'a, Row>)>, Vec<&'a Row>) {
-        let now = self.table.database.now();
-        let may_be_published = |row: &Row| row.is_direct || row.age(now).is_none_or(|age| age >= READ_AFTER);
-        let reads = rows.iter().enumerate().filter(|(_, (_, row))| may_be_published(row));
-        let reads = reads.map(|(index, &(_, row))| async move { (index, self.read(row, deadline.halfway(now)).await) });
-        let mut stored: BTreeMap<usize, StoredRow> = send_all(reads, CONCURRENT_READS).await.into_iter().collect();
-        let (mut unpublished, mut deleted) = (Vec::with_capacity(rows.len()), Vec::new());
-        for (index, &(record, row)) in rows.iter().enumerate() {
-            match stored.remove(&index) {
-                // If the read failed, the row is published again, which is better than losing it.
-                None | Some(StoredRow::Unknown) => unpublished.push((record, Cow::Borrowed(row))),
-                Some(StoredRow::Unpublished(stored)) => unpublished.push((record, Cow::Owned(*stored))),
-                Some(StoredRow::Deleted) if row.is_direct => deleted.push(row),
-                Some(StoredRow::Deleted | StoredRow::Published) => {}
-            }
-        }
-        (unpublished, deleted)
-    }
-
-    async fn read(&self, row: &Row, deadline: Deadline) -> StoredRow {
-        let database = &self.table.database;
-        if row.is_direct {
-            // Its producer is probably publishing it.
-            let age = row.age(database.now()).unwrap_or(DIRECT_TIME);
-            tokio::time::sleep(DIRECT_TIME.saturating_sub(age)).await;
-        }
-        match tokio::time::timeout(deadline.remaining(database.now()), database.get(&self.table.name, row.key())).await
-        {
-            Ok(Ok(None)) => StoredRow::Deleted,
-            Ok(Ok(Some(item))) if Row::published_at(&item).is_some() => StoredRow::Published,
-            Ok(Ok(Some(item))) => {
-                Row::from_item(&item).map_or(StoredRow::Unknown, |row| StoredRow::Unpublished(row.into()))
-            }
-            Ok(Err(_)) | Err(_) => StoredRow::Unknown,
-        }
-    }
-}
-
-/// Returns the rows that the records have inserted, and logs those that cannot be read.
-fn new_rows(records: &[StreamRecord]) -> Vec<(SequenceNumber<'_>, &Row)> {
-    let (mut rows, mut unreadable) = (Vec::<(_, &Row)>::new(), Vec::new());
-    let mut keys = HashSet::with_capacity(records.len());
-    for record in records {
-        let number = record.sequence_number.as_deref();
-        match &record.change {
-            // A record can be delivered twice in one batch.
-            RowChange::NewRow(row) if keys.insert((&row.aggregate, &row.event_id)) => rows.push((number, row)),
-            RowChange::NewRow(_) | RowChange::Ignored => {}
-            RowChange::Unreadable(reason) => unreadable.push((number, reason)),
-        }
-    }
-    if let Some((sequence_number, reason)) = unreadable.first() {
-        tracing::error!(
-            rows = unreadable.len(),
-            sequence_number,
-            error = reason,
-            "new outbox rows cannot be read from the stream and were left to the sweeper"
-        );
-    }
-    rows
 }
 
 /// Returns the records that Lambda must deliver again, in the order of the stream and with their reasons. It logs the other
 /// unfinished rows, which are left to the sweeper.
-fn failures<'a>(publications: &[Publication<'a>], finished: &'a Finished) -> Vec<(SequenceNumber<'a>, &'a str)> {
-    let (mut failures, mut left) = (BTreeMap::new(), Vec::new());
+fn failures<'a>(
+    due: &'a DueRows<'a>,
+    publications: &[Publication<'a>],
+    finished: &'a Finished,
+) -> Vec<(Place<'a>, &'a str)> {
+    let mut failures: Vec<_> = due.unread.iter().map(|(place, reason)| (*place, reason.as_str())).collect();
+    let mut left = Vec::new();
     for (position, reason) in &finished.unfinished {
         let Some(publication) = publications.get(*position) else { continue };
         if needs_redelivery(publication) {
-            failures.insert(position, (publication.record, reason.as_str()));
+            failures.extend(publication.place.map(|place| (place, reason.as_str())));
         } else {
             left.push((&publication.row.event_id, reason));
         }
@@ -267,7 +194,8 @@ fn failures<'a>(publications: &[Publication<'a>], finished: &'a Finished) -> Vec
     if let Some((event_id, reason)) = left.first() {
         tracing::warn!(events = left.len(), event_id, error = reason, "events were left to the sweeper");
     }
-    failures.into_values().collect()
+    failures.sort_by_key(|(place, _)| (place.record, place.in_head));
+    failures
 }
 
 /// Returns whether Lambda must deliver the row again, because a FIFO destination needs it first or the time ran out.
@@ -287,12 +215,9 @@ fn stores_accepted(publication: &Publication<'_>) -> bool {
 }
 
 /// Reports only the first failed record, because Lambda retries it and every record after it.
-fn respond(
-    records: &[StreamRecord],
-    failures: &[(SequenceNumber<'_>, &str)],
-) -> Result<DynamoDbEventResponse, InvocationError> {
+fn respond(records: &[StreamRecord], failures: &[(Place<'_>, &str)]) -> Result<DynamoDbEventResponse, InvocationError> {
     let mut response = DynamoDbEventResponse::default();
-    let Some((sequence_number, reason)) = failures.first() else { return Ok(response) };
+    let Some(&(Place { sequence_number, .. }, reason)) = failures.first() else { return Ok(response) };
     tracing::error!(sequence_number, error = reason, "a stream record failed and is retried");
     if sequence_number.is_none() {
         return Err(InvocationError::Unidentified { records: failures.len(), of: records.len() });

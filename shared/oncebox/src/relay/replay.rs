@@ -15,7 +15,7 @@ use crate::dynamodb::{Database, Item, Page, Query, StoreError};
 use crate::event::{Envelope, Extensions, MessageAttribute, MessageAttributes};
 use crate::outbox::stored::StoredEvent;
 use crate::outbox::timer::key_of;
-use crate::outbox::{Destination, InvalidRoutes, Routes, Row, names};
+use crate::outbox::{Destination, Head, InvalidRoutes, Routes, Row, names};
 use crate::quarantine::QuarantinedMessage;
 use crate::quarantine::age::{FIRST_ARRIVAL, Undated};
 use crate::quarantine::table::{Entry, Quarantine, QuarantineError};
@@ -363,7 +363,7 @@ impl Replay {
     }
 
     fn has_fifo(&self, item: &Item) -> bool {
-        Row::read(item).is_ok_and(|row| self.routes.destinations_of(&row).iter().any(Destination::is_fifo))
+        Row::read(item).is_ok_and(|row| self.routes.has_fifo(&row.route, &row.event_type))
     }
 
     /// Publishes the selected rows of a burst, and returns how many it has sent. `blocked` has the FIFO destinations that
@@ -376,7 +376,7 @@ impl Replay {
         blocked: &mut Blocked,
         replayed: &mut Replayed,
     ) -> u64 {
-        replayed.read += burst.len();
+        replayed.read += burst.iter().filter(|step| !Head::is(step.item)).count();
         let mut rows = Vec::new();
         for &OrderedItem { item, .. } in burst {
             let Some(event) = StoredEvent::read(item).filter(|event| selection.matches(event)) else { continue };

@@ -5,8 +5,9 @@
 
 use std::borrow::Cow;
 
+use super::order::{Rank, in_order};
 use crate::dynamodb::Item;
-use crate::event::order::{Arrival, Numbered, in_sequence};
+use crate::event::order::Arrival;
 use crate::outbox::{Row, names};
 use crate::store::attributes::Attributes;
 
@@ -46,8 +47,6 @@ fn sorted(aggregate: &[Item], need_order: impl Fn(&Item) -> bool) -> Vec<(usize,
     for (place, item) in places.into_iter().zip(ordered) {
         *place = item;
     }
-    in_sequence(all, Arrival::InOrder, |(_, item)| {
-        let row = Row::read(*item).ok().filter(|_| need_order(item))?;
-        Some(Numbered { sequence: row.sequence?, time: row.written_at() })
-    })
+    let rank = |item: &Item| Row::read(item).ok().filter(|_| need_order(item)).map(|row| Rank::of(&row, false));
+    in_order(all.into_iter().map(|step| (step, rank(step.1).unwrap_or_default())).collect(), Arrival::InOrder)
 }

@@ -11,6 +11,7 @@ use futures::future;
 
 use super::sender::send_all;
 use crate::dynamodb::{Database, Item};
+use crate::outbox::Head;
 use crate::store::attempts::FEW_REFUSALS;
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
@@ -38,7 +39,7 @@ pub(super) struct RowChanges {
 
 impl RowChanges {
     fn len(&self) -> usize {
-        self.deletes.len() + self.updates.len()
+        self.deletes.iter().filter(|key| !Head::is(*key)).count() + self.updates.len()
     }
 }
 
@@ -75,19 +76,23 @@ impl RowWriter<'_> {
         RowChanges { deletes: deletes.concat(), updates: updates.into_iter().flatten().collect() }
     }
 
-    /// Returns the keys that were not deleted.
+    /// Returns the rows that were not deleted. A head gets only one attempt, because the commits of a busy aggregate keep holding it,
+    /// and the sweeper deletes it too.
     async fn delete(self, keys: &[Item], retries: Retries) -> Vec<Item> {
         let (mut keys, mut attempts) = (Cow::Borrowed(keys), 0_u32);
         loop {
             let response = self.database.read(|| self.database.store().delete_batch(self.table, keys.to_vec())).await;
             let error = match response {
-                Ok(unprocessed) if unprocessed.is_empty() => return unprocessed,
                 Ok(unprocessed) => {
                     keys = unprocessed.into();
                     "DynamoDB did not process all deletes".to_owned()
                 }
                 Err(error) => redacted_message(&error),
             };
+            keys.to_mut().retain(|key| !Head::is(key));
+            if keys.is_empty() {
+                return Vec::new();
+            }
             let wait = self.database.backoff.delay(attempts);
             attempts = attempts.saturating_add(1);
             let has_ended = retries == Retries::Few && attempts >= FEW_REFUSALS;

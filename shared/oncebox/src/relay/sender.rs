@@ -11,12 +11,13 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::health::{Approach, Counts, Health};
+use super::order::{Rank, in_order};
 use super::publication::{Publication, RowState};
 use super::publisher::deduplication_id;
 use super::{OutboundMessage, PublishError, Publisher};
 use crate::dynamodb::Database;
 use crate::event::MessageAttributes;
-use crate::event::order::{Arrival, Numbered, in_sequence};
+use crate::event::order::Arrival;
 use crate::outbox::{Destination, Row};
 use crate::time::Deadline;
 
@@ -290,8 +291,7 @@ pub(super) fn send_all<F: Future>(
     stream::iter(requests.collect::<Vec<_>>()).buffer_unordered(concurrency).collect()
 }
 
-/// Groups the rows that are to be sent to `destination`. Rows of an aggregate are in order of their sequence,
-/// because DynamoDB can interleave the stream records of a transaction.
+/// Groups the rows that are to be sent to `destination`. For a FIFO destination, a group has the rows of an aggregate in their order.
 fn groups<'a>(publications: &[Publication<'a>], destination: &Destination, arrival: Arrival) -> Vec<RowSequence<'a>> {
     let now = Instant::now();
     let group = |rows| RowSequence { rows, attempts: 0, retry_at: now };
@@ -308,9 +308,9 @@ fn groups<'a>(publications: &[Publication<'a>], destination: &Destination, arriv
         aggregates.entry(&missing.1.aggregate).or_default().push(missing);
     }
     let ordered = aggregates.into_values().map(|rows| {
-        let rows = in_sequence(rows, arrival, |(_, row, _)| {
-            Some(Numbered { sequence: row.sequence?, time: row.written_at() })
-        });
+        let rank =
+            |index: usize, row: &Row| Rank::of(row, publications.get(index).is_some_and(Publication::is_from_head));
+        let rows = in_order(rows.into_iter().map(|row| (row, rank(row.0, row.1))).collect(), arrival);
         // The rows behind one that waits must wait too.
         let sent = rows.into_iter().take_while(|(_, _, is_unsent)| *is_unsent);
         group(sent.map(|(index, row, _)| (index, row)).collect())

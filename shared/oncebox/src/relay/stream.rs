@@ -5,7 +5,7 @@ use serde::de::MapAccess;
 
 use crate::json::{self, FromFields, Lenient};
 use crate::lambda::InvocationError;
-use crate::outbox::Row;
+use crate::outbox::{Head, Row};
 use crate::store::attributes::Attributes;
 use crate::telemetry::redacted_message;
 
@@ -19,13 +19,26 @@ pub(super) struct StreamRecord {
     pub(super) change: RowChange,
 }
 
+/// The record that makes a row due.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Place<'a> {
+    /// The position of the record in its batch.
+    pub(super) record: usize,
+    /// Identifies the record, for Lambda and for the order of rows.
+    pub(super) sequence_number: Option<&'a str>,
+    /// The index of the row, if the record is a head.
+    pub(super) in_head: Option<usize>,
+}
+
 /// What a stream record says about the outbox table.
 #[derive(Debug, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "nearly every record is a new row")]
 pub(super) enum RowChange {
     /// A row to publish.
     NewRow(Row),
-    /// An update, a removal, a published row that was restored, or a row that the relay of another Region publishes.
+    /// The order of the rows that a transaction has added for FIFO destinations.
+    Head(Head),
+    /// An update of a row, a removal, a published row that was restored, or a row that the relay of another Region publishes.
     Ignored,
     /// A new row that the record does not contain or that lacks an attribute. It stays in the table, where the sweeper
     /// publishes or reports it.
@@ -142,10 +155,19 @@ pub(super) fn parse_stream(event: &str) -> Result<Vec<StreamRecord>, InvocationE
 }
 
 fn change(record: &RecordJson<'_>) -> RowChange {
-    if record.event_name.as_deref() != Some("INSERT") {
+    let (name, image) = (record.event_name.as_deref(), &record.dynamodb.new_image);
+    if matches!(name, Some("INSERT" | "MODIFY")) && Head::is(image) {
+        let is_elsewhere =
+            |head: &Head| head.region.as_deref().zip(record.region.as_deref()).is_some_and(|(its, here)| its != here);
+        return match Head::read(image) {
+            Ok(head) if is_elsewhere(&head) => RowChange::Ignored,
+            Ok(head) => RowChange::Head(head),
+            Err(name) => RowChange::Unreadable(format!("the head of an aggregate has no valid {name:?}")),
+        };
+    }
+    if name != Some("INSERT") {
         return RowChange::Ignored;
     }
-    let image = &record.dynamodb.new_image;
     if image.0.is_empty() {
         return RowChange::Unreadable(
             "the record has no NewImage; set the table's StreamViewType to NEW_IMAGE".to_owned(),

@@ -9,9 +9,11 @@
 //! A sweep claims no rows. Claims would let several sweepers share the work, but they cost a write per row, and need
 //! rules for expired claims. If two sweeps overlap, they publish the same events, and consumers recognise the copies.
 //!
-//! Rows without a sequence are sent in the order of the stream, which the relay stores in rows that wait or are kept.
-//! If the stream has missed them, they go by event id, which is the order in which their commits began. After an
-//! outage, a sweep therefore gives the relay `SWEEP_AFTER_SECONDS` to receive such rows of the last 24 hours.
+//! Rows are sent in the order of the stream, which the relay stores in rows that wait or are kept. If the stream has missed them,
+//! they go by sequence, or else by event id, which is the order in which their commits began. After an outage, a sweep therefore
+//! gives the relay `SWEEP_AFTER_SECONDS` to receive the rows of the last 24 hours that have no sequence.
+//!
+//! A sweep also deletes the heads that it finds. The index of a table that keeps rows has none, and the TTL removes those.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -29,7 +31,8 @@ use super::publication::{Blocked, Publication};
 use super::sender::{MIN_TIME, Sender};
 use super::table::OutboxTable;
 use crate::dynamodb::{Item, StoreError};
-use crate::outbox::{Destination, Format, Routes, Row, names};
+use crate::outbox::head::split_position;
+use crate::outbox::{Destination, Format, Head, Routes, Row, names};
 use crate::store::attributes::Attributes;
 use crate::telemetry::Metrics;
 use crate::time::Deadline;
@@ -124,6 +127,8 @@ struct Job {
     is_continued: bool,
     /// The FIFO destinations for which the relay is probably still behind in the stream.
     catching_up: HashSet<Destination>,
+    /// The aggregates whose heads are in the chunk.
+    heads: Vec<String>,
 }
 
 struct JobResult {
@@ -238,11 +243,14 @@ impl Sweep<'_> {
             return None;
         }
         let now = self.settings.table.database.now();
+        let heads = chunk.items.iter().filter(|item| Head::is(*item)).filter_map(|head| head.string(names::PK));
+        let heads: Vec<String> = heads.map(Into::into).collect();
+        self.swept.read = self.swept.read.saturating_sub(heads.len());
         let mut rows = self.read_rows(chunk.items, now);
         // Rows without a position are later, because the relay stores positions in order.
         rows.sort_by_cached_key(|row| (row.stream_position.is_none(), row.stream_position.clone()));
         let catching_up = self.catching_up(&rows, now);
-        let has_fifo = |row| self.settings.routes.destinations_of(row).iter().any(Destination::is_fifo);
+        let has_fifo = |row: &Row| self.settings.routes.has_fifo(&row.route, &row.event_type);
         let blocked = if chunk.is_split { self.position.blocked.clone() } else { HashSet::new() };
         let job = Job {
             number: self.started,
@@ -255,6 +263,7 @@ impl Sweep<'_> {
             deadline: if chunk.is_last { deadline } else { deadline.halfway(now) },
             is_continued: chunk.is_split && rows.iter().any(has_fifo),
             catching_up,
+            heads,
         };
         self.started += 1;
         self.running_bytes += job.bytes;
@@ -372,13 +381,21 @@ impl Job {
     async fn publish(self, rows: Vec<Row>, settings: &Settings, health: &Health) -> JobResult {
         let Settings { sender, table, .. } = settings;
         let now = table.database.now();
+        let listed: HashSet<_> =
+            rows.iter().filter_map(|row| split_position(row.commit_position.as_deref()?)).collect();
+        let lacks_predecessor = |row: &Row| {
+            let position = row.commit_position.as_deref().and_then(split_position);
+            position.is_some_and(|(commit, index)| index > 0 && !listed.contains(&(commit, index - 1)))
+        };
         let mut publications: Vec<Publication<'_>> =
-            rows.iter().map(|row| self.publication(row, settings, now)).collect();
+            rows.iter().map(|row| self.publication(row, lacks_predecessor(row), settings, now)).collect();
         // A quarter of the time is reserved for removing published rows.
         let send_deadline = self.deadline.minus(self.deadline.remaining(now) / 4);
         sender.publish(&mut publications, send_deadline, health).await;
         let is_out_of_time = send_deadline.remaining(table.database.now()) < MIN_TIME;
-        let finished = table.finish(&publications, self.deadline, |publication| publication.has_progress()).await;
+        let heads = self.heads.iter().map(String::as_str).collect();
+        let finished =
+            table.finish(&publications, heads, self.deadline, |publication| publication.has_progress()).await;
         let is_cut_short = is_out_of_time && !finished.unfinished.is_empty();
         let mut swept = Swept { published: finished.published, quarantined: finished.quarantined, ..Swept::default() };
         let mut failures = Vec::new();
@@ -402,10 +419,20 @@ impl Job {
     }
 
     /// Selects the destinations to which the row is sent now. The relay leaves only standard destinations to the
-    /// sweeper, and still retries the others.
-    fn publication<'a>(&self, row: &'a Row, settings: &'a Settings, now: Timestamp) -> Publication<'a> {
-        let min_age =
-            if settings.table.keep_days > 0 { settings.sweep_after.max(INDEX_LAG) } else { settings.sweep_after };
+    /// sweeper, and still retries the others. `lacks_predecessor` says that the scan has not found the previous row of its commit.
+    fn publication<'a>(
+        &self,
+        row: &'a Row,
+        lacks_predecessor: bool,
+        settings: &'a Settings,
+        now: Timestamp,
+    ) -> Publication<'a> {
+        // A scan can miss a new row, because DynamoDB applies the items of a commit one by one, and updates an index later.
+        let min_age = if settings.table.keep_days > 0 || lacks_predecessor {
+            settings.sweep_after.max(INDEX_LAG)
+        } else {
+            settings.sweep_after
+        };
         // A row must not wait because its time is wrong.
         let is_old = row.age(now).is_none_or(|age| age >= min_age);
         let only_stream_has_order = row.sequence.is_none()

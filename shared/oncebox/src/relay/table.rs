@@ -1,4 +1,4 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::dynamodb::{Database, WriteError};
 use crate::event::Envelope;
 use crate::event::identity::event_key;
 use crate::inbox::days;
-use crate::outbox::{Row, names};
+use crate::outbox::{Head, Row, names};
 use crate::quarantine::table::Quarantine;
 use crate::quarantine::{QuarantinedMessage, Reason};
 use crate::store::attributes::{UpdateExpression, number, string};
@@ -83,10 +83,12 @@ impl OutboxTable {
     /// `stores_accepted` returns `true`, it stores which destinations have accepted the event, so that they do not receive
     /// it again.
     ///
-    /// If a row cannot be changed, its event is published again later, with the same id.
+    /// If a row cannot be changed, its event is published again later, with the same id. The `heads` of these aggregates are deleted
+    /// in the same requests.
     pub(super) async fn finish(
         &self,
         publications: &[Publication<'_>],
+        heads: BTreeSet<&str>,
         deadline: Deadline,
         stores_accepted: impl Fn(&Publication<'_>) -> bool,
     ) -> Finished {
@@ -119,6 +121,8 @@ impl OutboxTable {
             }
         }
 
+        deletes.extend(heads.into_iter().map(Head::key));
+
         // Write all rows at the same time. An outage of the quarantine table must not use up the time for other rows.
         let quarantine_deadline = deadline.min(Deadline::after(self.database.now(), QUARANTINE_TIMEOUT));
         let moves = rejected.into_iter().map(|(index, publication, reason)| async move {
@@ -137,7 +141,7 @@ impl OutboxTable {
     /// Returns the update that marks a row as published, and how long it is retried.
     fn keep_in_place(&self, publication: &Publication<'_>) -> (Result<Update, BuildError>, Retries) {
         // A replay to a FIFO destination needs the order too.
-        let needs_position = publication.row.sequence.is_none() && publication.has_fifo();
+        let needs_position = publication.is_from_head() || publication.row.sequence.is_none() && publication.has_fifo();
         let position = needs_position.then(|| publication.new_stream_position()).flatten();
         // The sweeper can repeat a failed update, unless only the stream has the position, or the producer can delete the row.
         let is_repeatable = position.is_none() && !publication.row.is_direct;

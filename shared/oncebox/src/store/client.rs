@@ -134,11 +134,14 @@ impl Store for DynamoStore {
             let Some(TransactGetItemsError::TransactionCanceledException(cancelled)) = error.as_service_error() else {
                 return Err(store_error(OPERATION, table, error));
             };
-            let mut codes = cancelled.cancellation_reasons().iter().map(|reason| CancelCode::parse(reason.code()));
-            if codes.any(|code| code == CancelCode::ValidationError) {
-                return Err(StoreError::new(OPERATION, table, "ValidationException", error));
-            }
-            Ok(false)
+            // Only a conflict means that an item is being written. Asking again at once would add to any other failure.
+            let mut codes = cancelled.cancellation_reasons().iter().filter_map(|reason| reason.code());
+            let code = match codes.find(|code| !matches!(*code, "None" | "TransactionConflict")) {
+                None => return Ok(false),
+                Some("ValidationError") => "ValidationException".to_owned(),
+                Some(code) => code.to_owned(),
+            };
+            Err(StoreError::new(OPERATION, table, &code, error))
         })
     }
 

@@ -87,13 +87,14 @@ pub trait Store: Debug + Send + Sync + 'static {
     /// Returns [`StoreError`] if the read failed.
     fn get<'a>(&'a self, table: &'a str, key: Item) -> BoxFuture<'a, Result<Option<Item>, StoreError>>;
 
-    /// Sends `TransactGetItems` for these items, and returns `false` if DynamoDB refuses it for now, as it does while it writes one of
-    /// them. Only tables with `guarded_by` need it, so the default fails.
+    /// Sends `TransactGetItems` for these items, and returns `false` if DynamoDB refuses it because it is writing one of them.
+    /// Only tables with `guarded_by` and the relay of a FIFO destination need it, so the default fails.
     ///
     /// # Errors
-    /// Returns [`StoreError`] if the read failed for another reason.
+    /// Returns [`StoreError`] if the read failed for another reason, such as throttling.
     fn transact_get<'a>(&'a self, table: &'a str, _keys: Vec<Item>) -> BoxFuture<'a, Result<bool, StoreError>> {
-        let problem = "a table with guarded_by needs Store::transact_get; implement it in your store";
+        let problem =
+            "a table with guarded_by and a FIFO destination need Store::transact_get; implement it in your store";
         Box::pin(std::future::ready(Err(StoreError::new("TransactGetItems", table, "request", problem))))
     }
 

@@ -10,7 +10,7 @@ use oncebox::dynamodb::{Database, Item};
 use oncebox::outbox::Destination;
 use oncebox::relay::{OutboundMessage, PublishError, Publisher, Relay, Sweeper};
 use oncebox::time::Deadline;
-use oncebox_testing::{item, number, text};
+use oncebox_testing::{Change, item, number, text};
 use tokio::time::sleep;
 
 use super::measurement::{Measurement, Size, ratio, world};
@@ -87,7 +87,7 @@ impl System {
             while self.world.now() < seconds * 1000 {
                 let record = |sequence_number| {
                     let row = self.add_row(if sequence_number % 100 == 50 { "Billing" } else { "Account" });
-                    Record { sequence_number, written_at: self.world.now(), row }
+                    Record { sequence_number, written_at: self.world.now(), change: Change::Insert, row }
                 };
                 let batch: Vec<_> = (1..=BATCH_SIZE).map(record).collect();
                 let response = relay.handle(&stream_event(&batch), self.deadline()).await.unwrap();

@@ -53,7 +53,14 @@ fn kept(world: &World) -> Kept {
     };
     let rejected =
         world.tables.items("quarantine").into_iter().filter(|row| string(row, "owner").starts_with("outbox-"));
-    world.tables.items("outbox").into_iter().chain(rejected).map(event).collect()
+    world
+        .tables
+        .items("outbox")
+        .into_iter()
+        .filter(|item| !crate::streams::is_head(item))
+        .chain(rejected)
+        .map(event)
+        .collect()
 }
 
 fn replayer(world: &Arc<World>) -> Replay {

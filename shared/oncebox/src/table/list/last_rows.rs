@@ -13,7 +13,6 @@
 //! All this is added to the finished action of the user, so no stop and no receipt sees it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
 use futures::future::try_join_all;
@@ -21,8 +20,8 @@ use tokio::time::Instant;
 
 use super::parent::{Raise, find_raise};
 use crate::database::Database;
+use crate::database::applied::MAX_WAIT;
 use crate::guard::Seen;
-use crate::store::attempts::Backoff;
 use crate::store::attributes::string;
 use crate::store::item_id::table_name;
 use crate::store::schema::{LAST_ROWS, Schema};
@@ -36,9 +35,6 @@ const TABLES: &str = "tables";
 
 /// So many items of 400 KB fit into the 4 MB of one `TransactGetItems`.
 const ROWS_PER_REQUEST: usize = 10;
-/// A transaction holds an item for milliseconds, so a row that is refused for this long is busy.
-const MAX_WAIT: Duration = Duration::from_secs(2);
-const PAUSES: Backoff = Backoff { base: Duration::from_millis(10), cap: Duration::from_millis(100) };
 
 /// The write of a parent that gets [`LAST_ROWS`].
 pub(crate) struct ParentWrite {
@@ -168,7 +164,7 @@ impl Database {
         let entry = entries(last_rows).and_then(|entries| entries.get(table_name(&table.name))?.as_l().ok());
         let Some(keys) = entry.map(|entry| Vec::from_iter(entry.iter().map(key))) else {
             // Without this request, only a later commit would show a missing permission. Its key need not fit the table.
-            return match self.are_applied(&table.name, &[key(&string(LAST_ROWS))]).await {
+            return match self.are_applied(&table.name, &[key(&string(LAST_ROWS))]).await.map_err(with_permission) {
                 Err(error) if error.code != "ValidationException" => Err(error),
                 Ok(_) | Err(_) => Ok(()),
             };
@@ -180,27 +176,18 @@ impl Database {
     /// The check of a row refuses a request too, and several rows may never be free at the same time. So after a refusal, each row
     /// is awaited alone.
     async fn await_keys(&self, table: &str, keys: &[Item], end: Instant) -> Result<(), StoreError> {
-        if keys.len() > 1 && self.are_applied(table, keys).await? {
+        if keys.len() > 1 && self.are_applied(table, keys).await.map_err(with_permission)? {
             return Ok(());
         }
         try_join_all(keys.chunks(1).map(|key| self.await_key(table, key, end))).await.map(drop)
     }
 
     async fn await_key(&self, table: &str, key: &[Item], end: Instant) -> Result<(), StoreError> {
-        let mut attempt = 0;
-        while !self.are_applied(table, key).await? {
-            if Instant::now() >= end {
-                let problem = "others keep writing or checking a row that the last commit of its parent has written";
-                return Err(StoreError::new("TransactGetItems", table, CONFLICT, problem));
-            }
-            tokio::time::sleep(PAUSES.delay(attempt)).await;
-            attempt += 1;
+        if self.await_applied(table, key, end).await.map_err(with_permission)? {
+            return Ok(());
         }
-        Ok(())
-    }
-
-    async fn are_applied(&self, table: &str, keys: &[Item]) -> Result<bool, StoreError> {
-        self.read(|| self.store().transact_get(table, keys.to_vec())).await.map_err(with_permission)
+        let problem = "others keep writing or checking a row that the last commit of its parent has written";
+        Err(StoreError::new("TransactGetItems", table, CONFLICT, problem))
     }
 }
 
