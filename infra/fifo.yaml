@@ -148,9 +148,12 @@ Resources:
             StartingPosition: TRIM_HORIZON
             BatchSize: 100
             FunctionResponseTypes: [ReportBatchItemFailures]
-            # Other routes need a relay of their own, because a FIFO topic that is down stops this one.
+            # Other routes need a relay of their own, because a FIFO topic that is down stops this one. Every relay with a FIFO
+            # route needs all heads, which have the order of the commits of a producer with OUTBOX_FORMAT=10.
             FilterCriteria:
-              Filters: [{ Pattern: '{"eventName":["INSERT"],"dynamodb":{"NewImage":{"route":{"S":["Order"]}}}}' }]
+              Filters:
+                - Pattern: '{"eventName":["INSERT"],"dynamodb":{"NewImage":{"route":{"S":["Order"]}}}}'
+                - Pattern: '{"eventName":["INSERT","MODIFY"],"dynamodb":{"Keys":{"sk":{"S":["#head"]}}}}'
             BisectBatchOnFunctionError: true
             # No limits: later events would overtake a record that Lambda discards. The stream itself keeps records for 24 hours.
             MaximumRetryAttempts: -1

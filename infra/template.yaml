@@ -73,6 +73,8 @@ Globals:
         RUST_LOG: info
         METRICS_NAMESPACE: !Ref AWS::StackName
         OUTBOX_TABLE: !Ref OutboxTable
+        # With a FIFO destination in ROUTES, deploy the relay's filter before this variable.
+        OUTBOX_FORMAT: '10'
         QUARANTINE_TABLE: !Ref QuarantineTable
         # Producers read the routes too, and refuse an event that the topic would refuse later.
         ROUTES: !Sub '{"Order":["${OrdersTopic}"]}'
@@ -178,8 +180,11 @@ Resources:
             StartingPosition: TRIM_HORIZON
             BatchSize: 100
             FunctionResponseTypes: [ReportBatchItemFailures]
-            # Deletes of published rows need no invocation.
-            FilterCriteria: { Filters: [{ Pattern: '{"eventName":["INSERT"]}' }] }
+            # New rows, and the heads that have their order for FIFO destinations. Other changes need no invocation.
+            FilterCriteria:
+              Filters:
+                - Pattern: '{"eventName":["INSERT"]}'
+                - Pattern: '{"eventName":["INSERT","MODIFY"],"dynamodb":{"Keys":{"sk":{"S":["#head"]}}}}'
             BisectBatchOnFunctionError: true
             # Both limits end before the stream's 24 hours, so that a failing record cannot block its shard.
             MaximumRetryAttempts: 50

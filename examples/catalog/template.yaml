@@ -31,6 +31,7 @@ Globals:
         INBOX_TABLE: !GetAtt Tables.Outputs.InboxTable
         QUARANTINE_TABLE: !GetAtt Tables.Outputs.QuarantineTable
         OUTBOX_TABLE: !GetAtt Outbox.Outputs.Table
+        OUTBOX_FORMAT: !GetAtt Outbox.Outputs.Format
         TIMERS_TABLE: !GetAtt Outbox.Outputs.TimersTable
         ROUTES: !GetAtt Outbox.Outputs.Routes
         MAX_RECEIVE_COUNT: '1000'

@@ -126,7 +126,7 @@ def publishers(system):
     routes = {"Fn::Sub": '{"Order":["${Topic}"]}'}
     settings = {"OUTBOX_TABLE": ref("outbox"), "OUTBOX_KEEP_DAYS": system["outbox.keep_days"], "ROUTES": routes}
     waits, producer_waits = ({"DependsOn": ["QueueSubscription"] * system[f"order.{each}"]} for each in ("publishers", "producer"))
-    yield "Producer", function(settings | {"EVENT_SOURCE": "shop"}) | producer_waits
+    yield "Producer", function(settings | {"EVENT_SOURCE": "shop", "OUTBOX_FORMAT": system["outbox.format"]}) | producer_waits
     for name in ["Relay", "SecondRelay"][: system["relay.count"]]:
         yield name, function(settings) | waits
         yield f"{name}Mapping", mapping(
@@ -146,8 +146,8 @@ def publishers(system):
         yield "Schedule", resource("Events::Rule", ScheduleExpression="rate(1 minute)", Targets=[{"Arn": arn("Sweeper")}])
     if system["timers.exists"] and system["timers.function"]:
         # A name that a sweeper could have too.
-        firing = {"SWEEP": "timers", "OUTBOX_TABLE": ref("outbox"), "TIMERS_TABLE": ref("timers"), "OUTBOX_FORMAT": "10"}
-        yield "TimerSweeper", function(firing)
+        firing = {"SWEEP": "timers", "OUTBOX_TABLE": ref("outbox"), "TIMERS_TABLE": ref("timers"), "OUTBOX_FORMAT": system["outbox.format"]}
+        yield "TimerSweeper", function(firing | {"ROUTES": only(system["timers.routes"], routes)})
         if system["timers.scheduled"]:
             yield "TimersSchedule", resource("Events::Rule", ScheduleExpression="rate(1 minute)", Targets=[{"Arn": arn("TimerSweeper")}])
 

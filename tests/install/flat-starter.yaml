@@ -26,6 +26,7 @@ Resources:
       Environment:
         Variables:
           OUTBOX_TABLE: !Ref OutboxTable
+          OUTBOX_FORMAT: '10'
           ROUTES: !Sub '{"*":["${EventsTopic}"]}'
           EVENT_SOURCE: place-order
       Policies:

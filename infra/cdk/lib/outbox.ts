@@ -100,6 +100,13 @@ export interface OutboxProps {
   readonly timers?: boolean;
 
   /**
+   * What the functions that write events may store (`OUTBOX_FORMAT`). Choose 9 only before a rollback to oncebox 0.3. FIFO destinations
+   * can then get the events of overlapping commits in either order, and a timer that has fired can no longer be cancelled.
+   * @default 10
+   */
+  readonly format?: 9 | 10;
+
+  /**
    * The ARNs of the roles that can send to the topics and queues of the routes, besides the outboxes of this app and the roles of
    * `grantOperate`. The policies of these topics and queues deny sending to all other roles and users. AWS services such as SNS can
    * still send to the queues. If a destination is in another stack, the sending roles of this stack get fixed names. An imported topic or
@@ -173,6 +180,8 @@ export class Outbox extends Construct {
   private readonly routes: Record<string, (Destination | RouteSettings)[]>;
   /** The setting of every function that publishes, if published rows are kept. */
   private readonly keepDays: string | undefined;
+  /** The setting of every function that writes events. */
+  private readonly format: string;
   /** Positions of stream records that were given up, whose rows are still in the outbox until the sweeper publishes them. */
   private readonly failures: sqs.Queue;
   /** The functions that send to the destinations: relay, sweeper, and producers that publish directly. */
@@ -187,6 +196,7 @@ export class Outbox extends Construct {
     requireProps(this, props, 'keepDays', 'senders', 'alarmTopic');
     this.alarmTopic = props.alarmTopic === 'none' ? undefined : props.alarmTopic;
     this.routes = props.routes;
+    this.format = String(props.format ?? 10);
     this.checkRoutes();
     this.checkRouteSettings();
     const keepDays = (this.keepDays = this.checkKeepDays(props.keepDays));
@@ -252,6 +262,7 @@ export class Outbox extends Construct {
     this.producers.push(to);
     if (!(producer instanceof Consumer)) watchMistakes(to, this.alarmTopic);
     to.addEnvironment('OUTBOX_TABLE', this.table.tableName);
+    to.addEnvironment('OUTBOX_FORMAT', this.format);
     to.addEnvironment('EVENT_SOURCE', options.source ?? name);
     // With the routes, the producer refuses an event that a destination would refuse later.
     to.addEnvironment('ROUTES', this.routesJson());
@@ -469,9 +480,21 @@ export class Outbox extends Construct {
           }
         }
       }
+      this.waitForFilter();
     };
     // It runs after all producers and consumers have been added, and after the aspects that change them.
     Aspects.of(this).add({ visit }, { priority: AspectPriority.READONLY });
+  }
+
+  /** A function may put heads only after the relay's filter passes them. One in another stack waits for this stack, which has its table. */
+  private waitForFilter(): void {
+    const [mapping, stack] = [this.node.findChild('Rows'), Stack.of(this)];
+    const dependencies = new Dependencies(stack);
+    for (const each of [...this.producers, ...(this.timers ? [this.timers] : [])].filter((one) => one.stack === stack)) {
+      const resource = each.node.defaultChild ?? each;
+      // The relay can wait for a subscription that depends on this function, which is a warning already.
+      if (!dependencies.waitsFor(mapping, resource)) resource.node.addDependency(mapping);
+    }
   }
 
   private readStream(stream: string, alarmTopic?: sns.ITopic): sqs.Queue {
@@ -487,8 +510,11 @@ export class Outbox extends Construct {
       startingPosition: lambda.StartingPosition.TRIM_HORIZON,
       batchSize: 100,
       reportBatchItemFailures: true,
-      // Deletes of published rows need no invocation.
-      filters: [lambda.FilterCriteria.filter({ eventName: lambda.FilterRule.isEqual('INSERT') })],
+      // New rows, and the heads that have their order for FIFO destinations. Other changes need no invocation.
+      filters: [
+        lambda.FilterCriteria.filter({ eventName: ['INSERT'] }),
+        lambda.FilterCriteria.filter({ eventName: ['INSERT', 'MODIFY'], dynamodb: { Keys: { sk: { S: ['#head'] } } } }),
+      ],
       bisectBatchOnError: true,
       // Both limits end before the stream's 24 hours, so that a failing record cannot block its shard.
       retryAttempts: 50,
@@ -510,7 +536,7 @@ export class Outbox extends Construct {
     const role = this.node.tryFindChild('RelayRole');
     if (role) acknowledge(role, 'IAM5', 'The relay lists the streams of the outbox table, whose names are dates.');
     acknowledge(failures, 'SQS3', 'This queue has what failed for good.');
-    // For records that arrive late: the row may be gone.
+    // For the rows that a head lists, and for records that arrive late: the row may be gone.
     allowTable(this.relay, ['GetItem'], this.table);
     return failures;
   }
@@ -562,7 +588,10 @@ export class Outbox extends Construct {
         ...props.functionOptions?.environment,
         SWEEP: 'timers',
         OUTBOX_TABLE: this.table.tableName,
+        OUTBOX_FORMAT: this.format,
         TIMERS_TABLE: timers.tableName,
+        // An event with a FIFO destination needs a head.
+        ROUTES: this.routesJson(),
       },
     });
     allow(created, ['dynamodb:Query'], [`${timers.tableArn}/index/due`]);

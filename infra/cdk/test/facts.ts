@@ -108,8 +108,9 @@ function used(variables: Record<string, Json>, rights: string[]): Record<string,
   const publishes = rights.some((right) => right.startsWith('sns:Publish'));
   const consumes = rights.some((right) => right.startsWith('sqs:ReceiveMessage'));
   const unused = [
-    ...(variables.SWEEP ? ['QUARANTINE_TABLE', 'ROUTES'] : []),
+    ...(variables.SWEEP ? ['QUARANTINE_TABLE'] : []),
     ...(writes ? [] : ['OUTBOX_TABLE', 'ROUTES']),
+    ...(writes && !publishes ? [] : ['OUTBOX_FORMAT']),
     ...(publishes ? [] : ['OUTBOX_KEEP_DAYS']),
     ...(consumes ? [] : ['MAX_RECEIVE_COUNT', 'REPLAY_WINDOW_DAYS']),
   ];

@@ -8,6 +8,7 @@ from .alarms import alarm_namespace, missing_alarms, sweeper_alarm
 from .commits import read_permissions
 from .consumers import call_timeout, consumer_permissions
 from .cycles import circular_dependencies
+from .formats import outbox_format
 from .logs import log_groups
 from .mappings import concurrency, disabled, fifo_order, partial_failures, stream, stream_filter, stream_order
 from .notifications import alarm_actions, log_permission

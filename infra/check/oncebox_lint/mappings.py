@@ -3,7 +3,7 @@
 import json
 import re
 
-from .filters import passes_inserts
+from .filters import HEADS_PATTERN, passes_heads, passes_inserts
 from .rule import Problems, rule
 from .system import System
 
@@ -52,6 +52,12 @@ def stream(system: System) -> Problems:
             yield (*path, "FilterCriteria"), (
                 'this filter lets no INSERT record through, so events wait for the sweeper; use the pattern {"eventName":["INSERT"]}'
             )
+        has_heads = any(has_format_10(system, name) for name, _ in system.functions())
+        if has_heads and has_fifo_route(system, function) and not passes_heads(system, properties.get("FilterCriteria")):
+            yield (*path, "FilterCriteria"), (
+                "this filter does not let every head through, so the events of FIFO destinations wait for the sweeper, and can "
+                f"lose their order; add the pattern {HEADS_PATTERN}"
+            )
     for name, properties in system.all_tables():
         if name in system.tables("OUTBOX_TABLE") and "StreamSpecification" not in properties:
             yield (name, "Properties"), "this outbox has no stream, so its events wait for the sweeper; set StreamViewType to NEW_IMAGE"
@@ -65,8 +71,7 @@ def stream(system: System) -> Problems:
 @rule("E9104", "A failing record must neither block the stream nor be overtaken")
 def stream_order(system: System) -> Problems:
     for path, properties, function, _ in system.relays():
-        routes = re.findall(r"[\w./]+", json.dumps(system.value(system.settings(function).get("ROUTES"))))
-        keeps_order = any(each.endswith(".fifo") or system.is_fifo({"Ref": each}) for each in routes)
+        keeps_order = has_fifo_route(system, function)
         for limit in ("MaximumRetryAttempts", "MaximumRecordAgeInSeconds"):
             value = system.number(properties.get(limit), -1)
             if value == -1 and not keeps_order:
@@ -92,7 +97,10 @@ def disabled(system: System) -> Problems:
 def stream_filter(system: System) -> Problems:
     for path, properties, _, _ in system.relays():
         if "FilterCriteria" not in properties:
-            yield path, 'the relay also runs for deleted rows, so each event is paid for twice; add the filter {"eventName":["INSERT"]}'
+            yield path, (
+                "the relay also runs for deleted rows, so each event is paid for twice; add a filter with the patterns "
+                f'{{"eventName":["INSERT"]}} and {HEADS_PATTERN}'
+            )
 
 
 @rule("W9119", "Events must keep their order behind a FIFO topic")
@@ -104,6 +112,16 @@ def fifo_order(system: System) -> Problems:
             is_from_fifo = system.name(subscription.get("Endpoint")) == queue and system.is_fifo(subscription.get("TopicArn"))
             if is_from_fifo and not system.is_fifo(source):
                 yield (name, "Properties", "Endpoint"), "a standard queue loses the order of a FIFO topic; use a FIFO queue"
+
+
+def has_fifo_route(system: System, function: str) -> bool:
+    routes = re.findall(r"[\w./]+", json.dumps(system.value(system.settings(function).get("ROUTES"))))
+    return any(each.endswith(".fifo") or system.is_fifo({"Ref": each}) for each in routes)
+
+
+def has_format_10(system: System, function: str) -> bool:
+    """A value that only the deployment knows counts."""
+    return system.number(system.settings(function).get("OUTBOX_FORMAT") or None, 9) != 9
 
 
 def _must_publish(system: System, function: str, source: object) -> bool:

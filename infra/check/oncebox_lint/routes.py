@@ -46,7 +46,7 @@ def order(system: System) -> Problems:
         subscriptions = {name for source in destinations for name, each in _subscribers(system, source) if _has_queue(system, each)}
         publishers = {relay, *sweepers(system, outbox)}
         for function, _ in system.functions():
-            if function not in publishers and not _writes(system, function, outbox):
+            if function not in publishers and not writes_events(system, function, outbox):
                 continue
             missing = subscriptions - waits_for(system, function)
             # A function cannot wait for a subscription that waits for it. What publishes its events must then wait instead.
@@ -170,7 +170,7 @@ def _has_queue(system: System, subscriber: Json) -> bool:
     return subscriber.get("Protocol") == "sqs" or any(system.is_queue(as_dict(each).get("Arn")) for each in targets)
 
 
-def _writes(system: System, function: str, outbox: str) -> bool:
+def writes_events(system: System, function: str, outbox: str) -> bool:
     """`Globals` can give the outbox to every function, so the permission shows which of them write events."""
     settings = system.settings(function)
     if not outbox or system.name(settings.get("OUTBOX_TABLE")) != outbox or function in system.firing_functions():

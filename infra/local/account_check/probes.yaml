@@ -27,7 +27,7 @@ Resources:
       Handler: index.handler
       MemorySize: 512
       Timeout: 10
-      Environment: { Variables: { TABLE: !Ref BusinessTable, ROWS: !Ref RowsTable } }
+      Environment: { Variables: { TABLE: !Ref BusinessTable, ROWS: !Ref RowsTable, EVENTS: !GetAtt Outbox.Outputs.Table } }
       Policies:
         Statement:
           - Effect: Allow
@@ -56,11 +56,17 @@ Resources:
             """Stores the id of each event from the queue. Otherwise, it makes one request under its role, and returns the error's code."""
             if "Records" in event:
                 for record in event["Records"]:
-                    put = {"TableName": os.environ["TABLE"], "Item": {"id": {"S": json.loads(record["body"])["id"]}}}
+                    body = json.loads(record["body"])
+                    put = {"TableName": os.environ["TABLE"], "Item": {"id": {"S": body["id"]}}}
+                    if "move" in body["data"]:
+                        arrival = {"pk": {"S": body["subject"]}, "sk": {"N": str(time.time_ns())}, "move": {"N": str(body["data"]["move"])}}
+                        put = {"TableName": os.environ["ROWS"], "Item": arrival}
                     boto3.client("dynamodb").transact_write_items(TransactItems=[{"Put": put}])
                 return {"batchItemFailures": []}
             if "race" in event:
                 return races(event["race"])
+            if "overlap" in event:
+                return overlap(event["overlap"])
             if "url" in event:
                 return signed_get(event["url"], event["service"])
             try:
@@ -82,10 +88,10 @@ Resources:
             return counts
 
         def race(client, threads, kind, waits):
-            """Lists ten slots as soon as their parent counts their booking. Returns whether one looks free, and whether it has waited."""
+            """Lists the slots as soon as their parent counts their booking. Returns whether one looks free, and whether it has waited."""
             table, car = os.environ["ROWS"], str(uuid.uuid4())
             parent = {"pk": {"S": f"parent of {car}"}, "sk": {"N": "0"}}
-            rows = [{"pk": {"S": car}, "sk": {"N": str(slot)}} for slot in range(10)]
+            rows = [{"pk": {"S": car}, "sk": {"N": str(slot)}} for slot in range(1 if kind == "inserted alone" else 10)]
 
             def put(keys, **more):
                 client.transact_write_items(TransactItems=[{"Put": {"TableName": table, "Item": key | more}} for key in keys])
@@ -105,6 +111,41 @@ Resources:
             listed = client.query(TableName=table, ConsistentRead=True, **selection)["Items"]
             booking.result()
             return sum("booked" in row for row in listed) < len(rows), refused
+
+        def overlap(entity):
+            """Four threads commit events of one entity for two seconds, as format 10 does. A counter in each commit has their true order."""
+            client, end, counter = boto3.client("dynamodb"), time.monotonic() + 2, {"pk": {"S": f"moves of {entity}"}, "sk": {"N": "0"}}
+
+            def moves():
+                item = client.get_item(TableName=os.environ["ROWS"], Key=counter, ConsistentRead=True).get("Item")
+                return int(item["moves"]["N"]) if item else 0
+
+            def put(texts, **numbers):
+                item = {name: {"S": text} for name, text in texts.items()} | {name: {"N": str(value)} for name, value in numbers.items()}
+                return {"Put": {"TableName": os.environ["EVENTS"], "Item": item | {"pk": {"S": f"Probe#{entity}"}}}}
+
+            def commit(first):
+                ids, now = [str(uuid.uuid4()), str(uuid.uuid4())], time.time()
+                count = {"TableName": os.environ["ROWS"], "Item": counter | {"moves": {"N": str(first + len(ids))}}}
+                count["ConditionExpression"] = "attribute_not_exists(pk) OR moves = :first"
+                actions = [{"Put": count | {"ExpressionAttributeValues": {":first": {"N": str(first)}}}}]
+                for index, sk in enumerate(ids):
+                    body = {"specversion": "1.0", "id": sk, "source": "probe", "type": "Probed", "subject": entity, "data": {"move": first + index}}
+                    row = {"sk": sk, "body": json.dumps(body), "route": "Probe", "event_type": "Probed", "commit_position": f"{ids[0]}.{index:02}"}
+                    actions.append(put(row, created_at=int(now * 1000)))
+                head = {"sk": "#head", "rows": json.dumps([{"sk": sk, "route": "Probe", "type": "Probed"} for sk in ids])}
+                client.transact_write_items(TransactItems=[*actions, put(head, published_at=int(now * 1000), expires_at=int(now) + 3600)])
+
+            def write(_):
+                while time.monotonic() < end and (first := moves()) < 60:
+                    try:
+                        commit(first)
+                    except client.exceptions.TransactionCanceledException:
+                        pass
+
+            with concurrent.futures.ThreadPoolExecutor() as threads:
+                list(threads.map(write, range(4)))
+            return {"moves": moves()}
 
         def signed_get(url, service):
             request = botocore.awsrequest.AWSRequest("GET", url)

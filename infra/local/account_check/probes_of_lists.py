@@ -5,7 +5,8 @@ from collections.abc import Iterator
 
 from account_check.probes import Observation, Probes, Result
 
-KINDS = ("inserted", "changed")
+# The relay asks for a single row that a head lists.
+KINDS = ("inserted", "changed", "inserted alone")
 INVOCATIONS = 3
 
 

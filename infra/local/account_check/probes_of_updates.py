@@ -1,6 +1,7 @@
 """Probes of CloudFormation: they update a stack of probes.yaml, and let some updates fail to see their rollback."""
 
 import json
+import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -74,7 +75,26 @@ class Fifo(Updates):
     def results(self) -> Iterator[Result]:
         yield "a switch to FIFO rolls back, and events still arrive", self._rolled_back(FIFO) or self._new_event_arrives()
         yield "after a switch to FIFO, an event passes the FIFO topic", self._update(FIFO) or self._new_event_arrives()
+        yield "overlapping commits of one aggregate arrive in their order", self._overlapping_commits()
         yield "a consumer with a long logical id gets FIFO queues", self._long_names()
+
+    def _overlapping_commits(self) -> str:
+        """The events have no sequence, and their ids are random. So only the stream records of their head have their order."""
+        entity = str(uuid.uuid4())
+        committed = list(range(self._ask({"overlap": entity})["moves"]))
+
+        def arrived() -> list[int]:
+            selection = {"KeyConditionExpression": "pk = :entity", "ExpressionAttributeValues": {":entity": {"S": entity}}}
+            rows = self._aws["dynamodb"].query(TableName=self._names.tables["rows"], ConsistentRead=True, **selection)["Items"]
+            return list(dict.fromkeys(int(row["move"]["N"]) for row in rows))
+
+        def missing() -> str:
+            count = len(committed) - len(arrived())
+            return f"{count} of {len(committed)} events did not arrive within {self._patience:g} seconds" if count else ""
+
+        if not committed:
+            return "no commit has succeeded"
+        return self._eventually(missing) or ("" if arrived() == committed else f"the events arrived in the order {arrived()}")
 
     def _long_names(self) -> str:
         problem = self._update(FIFO | {"LongNames": "true"})

@@ -136,7 +136,7 @@ def written(aws: dict, outbox: str, published: list[Event]) -> list[Event]:
     """Every row that was ever in the outbox. Raises an error if the stream lacks a published event, whose effects would count as lost."""
     events, missing = [], {event.event_id for event in published}
     for record in _stream(aws, outbox, is_incomplete=lambda: bool(missing)):
-        if record["eventName"] == "INSERT":
+        if record["eventName"] == "INSERT" and record["dynamodb"]["NewImage"].get("sk") != {"S": "#head"}:
             row = record["dynamodb"]["NewImage"]
             events.append(event_of(row["body"]["S"], int(row["created_at"]["N"])))
             missing.discard(events[-1].event_id)

@@ -44,6 +44,13 @@ class Redaction(unittest.TestCase):
             self.assertRegex(self.report.text(), r"noted: 6 of 60 lists missed .* refused before 9 of 60")
             self.assertEqual(self.report.has_failures, bool(doubled))
 
+    def test_only_the_order_of_the_commits_passes_the_probe_of_overlapping_commits(self):
+        for moves, problem in (([0, 1, 1, 2, 0], ""), ([0, 2, 1], "in the order [0, 2, 1]"), ([0, 1], "1 of 3 events did not arrive")):
+            dynamodb = mock.Mock(**{"query.return_value": {"Items": [{"move": {"N": str(move)}} for move in moves]}})
+            with mock.patch.object(Fifo, "_ask", return_value={"moves": 3}):
+                found = Fifo({"dynamodb": dynamodb}, mock.Mock(tables={"rows": "rows"}), 0, Path(), {})._overlapping_commits()
+            self.assertTrue(problem in found and bool(found) == bool(problem), found)
+
     def test_later_runs_keep_the_earlier_reports(self):
         names = ("report-1.md", "report-2.md", "report.md")
         for name in names:

@@ -72,6 +72,13 @@ Parameters:
     Description: Whether the events of each aggregate reach every consumer in order, through a FIFO topic.
     Default: 'false'
     AllowedValues: ['true', 'false']
+  Format:
+    Type: String
+    Description: >-
+      The output Format, for OUTBOX_FORMAT. Choose 9 only before a rollback to oncebox 0.3. FIFO destinations can then get the events of
+      overlapping commits in either order, and a timer that has fired can no longer be cancelled.
+    Default: '10'
+    AllowedValues: ['9', '10']
   KmsKey:
     Type: String
     Description: The ARN of your own key for tables, topic and queues. Its policy must allow SNS to use it, or consumers get no event.
@@ -296,8 +303,11 @@ Resources:
       StartingPosition: TRIM_HORIZON
       BatchSize: 100
       FunctionResponseTypes: [ReportBatchItemFailures]
-      # Deletes of published rows need no invocation.
-      FilterCriteria: { Filters: [{ Pattern: '{"eventName":["INSERT"]}' }] }
+      # New rows, and the heads that have their order for FIFO destinations. Other changes need no invocation.
+      FilterCriteria:
+        Filters:
+          - Pattern: '{"eventName":["INSERT"]}'
+          - Pattern: '{"eventName":["INSERT","MODIFY"],"dynamodb":{"Keys":{"sk":{"S":["#head"]}}}}'
       BisectBatchOnFunctionError: true
       # Both limits end before the stream's 24 hours, so that a failing record cannot block its shard. With FIFO it has to, because
       # later events would overtake it.
@@ -408,6 +418,8 @@ Resources:
   OutboxTimersFunction:
     Type: AWS::Lambda::Function
     Condition: HasTimers
+    # The relay's filter must pass heads before this function puts one.
+    DependsOn: RelayMapping
     Metadata: { BuildMethod: rust-cargolambda, BuildProperties: { Binary: outbox-sweeper } }
     Properties:
       FunctionName: !Sub '${Stack}-outbox-timers'
@@ -420,7 +432,20 @@ Resources:
       Timeout: 120
       Role: !GetAtt TimersRole.Arn
       Environment:
-        Variables: { SWEEP: timers, METRICS_NAMESPACE: !Ref Stack, OUTBOX_TABLE: !Ref OutboxTable, TIMERS_TABLE: !Ref TimersTable }
+        Variables:
+          SWEEP: timers
+          METRICS_NAMESPACE: !Ref Stack
+          OUTBOX_TABLE: !Ref OutboxTable
+          OUTBOX_FORMAT: !Ref Format
+          TIMERS_TABLE: !Ref TimersTable
+          ROUTES: !Join
+            - ''
+            - - !Select [0, !Split [OWN_TOPIC, !Ref Routes]]
+              - !If [NamesTopic1, !Join ['', [!If [IsFifo, !Ref FifoTopic, !Ref EventsTopic], !Select [1, !Split [OWN_TOPIC, !Ref Routes]]]], '']
+              - !If [NamesTopic2, !Join ['', [!If [IsFifo, !Ref FifoTopic, !Ref EventsTopic], !Select [2, !Split [OWN_TOPIC, !Ref Routes]]]], '']
+              - !If [NamesTopic3, !Join ['', [!If [IsFifo, !Ref FifoTopic, !Ref EventsTopic], !Select [3, !Split [OWN_TOPIC, !Ref Routes]]]], '']
+              - !If [NamesTopic4, !Join ['', [!If [IsFifo, !Ref FifoTopic, !Ref EventsTopic], !Select [4, !Split [OWN_TOPIC, !Ref Routes]]]], '']
+              - !If [NamesTopic5, !Join ['', [!If [IsFifo, !Ref FifoTopic, !Ref EventsTopic], !Select [5, !Split [OWN_TOPIC, !Ref Routes]]]], '']
   TimersLogs:
     Type: AWS::Logs::LogGroup
     Condition: HasTimers
@@ -569,6 +594,7 @@ Resources:
 Outputs:
   Table: { Value: !Ref OutboxTable, Description: For OUTBOX_TABLE of a producer. }
   TableArn: { Value: !GetAtt OutboxTable.Arn, Description: A producer needs dynamodb:PutItem on it. }
+  Format: { Value: !Ref Format, Description: "For OUTBOX_FORMAT of a producer, which then changes only after the relay's filter." }
   TimersTable: { Value: !If [HasTimers, !Ref TimersTable, ''], Description: For TIMERS_TABLE of producers and consumers. It is empty without Timers. }
   Routes:
     Value: !Join

@@ -6,6 +6,7 @@ mod consumers;
 mod doctor;
 mod filter_keys;
 mod finding;
+mod formats;
 mod functions;
 mod inbox_indexes;
 mod notifications;
@@ -45,11 +46,15 @@ pub(crate) fn run(facts: &Facts) -> Vec<Finding> {
     doctor.findings
 }
 
-/// Returns what may keep alarms from reaching a person, and the broken connections of consumers that have another source.
+/// Returns what may keep alarms from reaching a person, the broken connections of consumers that have another source, and the
+/// functions that store an earlier format.
 pub(crate) fn warnings(facts: &Facts) -> Vec<Warning> {
     let mut doctor = Doctor { facts, findings: Vec::new() };
     doctor.check_connections(true);
     doctor.check_notifications(true);
+    for outbox in facts.system.values(Setting::OutboxTable) {
+        doctor.check_format(outbox);
+    }
     doctor
         .findings
         .into_iter()

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use oncebox::outbox::{Destination, Routes};
 use serde_json::Value;
 
 use super::doctor::Doctor;
-use super::stream_filter::passes_inserts;
+use super::stream_filter::{HEADS_PATTERN, passes_heads, passes_inserts};
 use crate::aws::address::Address;
 use crate::deployment::facts::Table;
 use crate::deployment::queue;
@@ -41,7 +40,7 @@ impl<'a> Doctor<'a> {
         }
     }
 
-    fn sweepers(&self, outbox: &str) -> Vec<&'a Function> {
+    pub(super) fn sweepers(&self, outbox: &str) -> Vec<&'a Function> {
         let system = &self.facts.system;
         // A schedule can also start a producer, which has a source and needs no routes. Both can be set for all functions of a
         // template, but only a sweeper has the alarm.
@@ -211,8 +210,7 @@ impl<'a> Doctor<'a> {
     /// Checks that the relay keeps the order of the stream if a destination needs it, and otherwise limits its retries.
     fn check_stream_order(&mut self, relay: &Function, mapping: &Mapping) {
         let name = relay.name.as_str();
-        let routes = relay.setting(Setting::Routes).and_then(|routes| routes.parse::<Routes>().ok());
-        let keeps_order = routes.is_some_and(|routes| routes.all().any(Destination::is_fifo));
+        let keeps_order = relay.has_fifo_route();
 
         if mapping.gives_up && keeps_order {
             self.report(
@@ -265,7 +263,7 @@ impl<'a> Doctor<'a> {
                 name,
                 "it also runs for rows that were deleted after their publication",
                 "each event is paid for twice",
-                r#"add the filter {"eventName":["INSERT"]}"#,
+                format!(r#"add a filter with the patterns {{"eventName":["INSERT"]}} and {HEADS_PATTERN}"#),
             );
         }
         // A function without routes is no relay. It can archive deleted rows, for example.
@@ -276,6 +274,18 @@ impl<'a> Doctor<'a> {
                 "the filter of its event source mapping lets no INSERT record through",
                 "events wait 5 minutes for the sweeper",
                 r#"use the pattern {"eventName":["INSERT"]}"#,
+            );
+        }
+        let mut functions = self.facts.system.functions.iter();
+        let has_heads = functions
+            .any(|one| one.has_format_10() && one.setting(Setting::OutboxTable) == relay.setting(Setting::OutboxTable));
+        if has_heads && relay.has_fifo_route() && !passes_heads(&mapping.filter_patterns) {
+            self.report(
+                "stream-filter-pattern",
+                name,
+                "the filter of its event source mapping does not let every head through",
+                "the events of FIFO destinations wait 5 minutes for the sweeper, and can lose their order",
+                format!("add the pattern {HEADS_PATTERN}"),
             );
         }
     }

@@ -45,7 +45,7 @@ class Change:
     @property
     def emitted(self) -> tuple[str, str] | None:
         """The type and the aggregate id of a new event."""
-        if self.setting != "OUTBOX_TABLE" or self.old:
+        if self.setting != "OUTBOX_TABLE" or self.old or self.new.get("sk") == "#head":
             return None
         return str(self.new.get("event_type")), str(self.new.get("pk")).partition("#")[2]
 

@@ -1,7 +1,7 @@
 output "environment" {
   description = "The function's settings."
   value = merge(concat(
-    [for table in var.outbox[*] : { OUTBOX_TABLE = table.name, ROUTES = table.routes }],
+    [for table in var.outbox[*] : { OUTBOX_TABLE = table.name, OUTBOX_FORMAT = tostring(table.format), ROUTES = table.routes }],
     [for table in var.timers[*] : { TIMERS_TABLE = table.name }],
   )...)
 }

@@ -5,7 +5,7 @@ variable "emits" {
 
 variable "outbox" {
   description = "The outbox table."
-  type        = object({ name = string, arn = string, routes = string })
+  type        = object({ name = string, arn = string, routes = string, format = optional(number, 9) })
 }
 
 variable "timers" {

@@ -167,7 +167,7 @@ variable "emits" {
 
 variable "outbox" {
   description = "The output `table` of the module `outbox`, if handlers emit events."
-  type        = object({ name = string, arn = string, routes = string })
+  type        = object({ name = string, arn = string, routes = string, format = optional(number, 9) })
   default     = null
 }
 

@@ -187,10 +187,13 @@ resource "aws_lambda_event_source_mapping" "relay" {
   maximum_record_age_in_seconds = local.keeps_order ? -1 : 21600
   tags                          = local.tags
 
-  # Deletes of published rows need no invocation.
+  # New rows, and the heads that have their order for FIFO destinations. Other changes need no invocation.
   filter_criteria {
     filter {
       pattern = jsonencode({ eventName = ["INSERT"] })
+    }
+    filter {
+      pattern = "{\"eventName\":[\"INSERT\",\"MODIFY\"],\"dynamodb\":{\"Keys\":{\"sk\":{\"S\":[\"#head\"]}}}}"
     }
   }
 

@@ -26,7 +26,7 @@ variable "shared" {
 
 variable "outbox" {
   description = "The output `table` of the module `outbox`."
-  type        = object({ name = string, arn = string, routes = string })
+  type        = object({ name = string, arn = string, routes = string, format = optional(number, 9) })
   nullable    = false
 }
 

@@ -70,7 +70,9 @@ module "function" {
     SWEEP             = "timers"
     METRICS_NAMESPACE = var.shared.name
     OUTBOX_TABLE      = var.outbox.name
+    OUTBOX_FORMAT     = var.outbox.format
     TIMERS_TABLE      = aws_dynamodb_table.timers.name
+    ROUTES            = var.outbox.routes
   }
 
   statements = concat([

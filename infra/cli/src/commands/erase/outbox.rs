@@ -22,7 +22,13 @@ impl Eraser<'_> {
             let id = StoredEvent::read(&row).map_or_else(|| sk.clone(), |event| id_of(&event));
             let payload = Payload { place: "outbox".to_owned(), id, event_type, ..Payload::default() };
             if is_published(&row) {
-                let payload = Payload { note: "published; cannot be replayed any more".to_owned(), ..payload };
+                // The key of a head has the entity's id too.
+                let note = if sk == "#head" {
+                    "no event, only the order of the last commit"
+                } else {
+                    "published; cannot be replayed any more"
+                };
+                let payload = Payload { note: note.to_owned(), ..payload };
                 plan.writes.push((payload, Write::Row(KeptRow { table: table.to_owned(), pk, sk })));
             } else {
                 let note = "not published yet, so erasing it would lose the event";

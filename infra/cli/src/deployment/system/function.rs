@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use oncebox::config::Reader;
 use oncebox::inbox::Retention;
 use oncebox::operations::StoredEvent;
+use oncebox::outbox::{Destination, Format, Routes};
 
 use super::mapping::Mapping;
 use super::setting::Setting;
@@ -121,6 +122,16 @@ impl Function {
     /// Returns whether this function fires timers. It has the sweeper's binary and settings, but publishes nothing.
     pub(crate) fn fires_timers(&self) -> bool {
         self.setting(Setting::Sweep).is_some_and(|value| value.eq_ignore_ascii_case("timers"))
+    }
+
+    pub(crate) fn has_fifo_route(&self) -> bool {
+        let routes = self.setting(Setting::Routes).and_then(|routes| routes.parse::<Routes>().ok());
+        routes.is_some_and(|routes| routes.all().any(Destination::is_fifo))
+    }
+
+    /// Returns whether it puts heads for FIFO destinations, and lets a cancel reach a timer that has fired.
+    pub(crate) fn has_format_10(&self) -> bool {
+        self.reader().parse_or(Setting::OutboxFormat.name(), Format::default()) >= Format::V10
     }
 
     /// Returns whether it gets no messages at all, as a restore requires.

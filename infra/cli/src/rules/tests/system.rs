@@ -174,6 +174,9 @@ impl Changed<'_> {
         billing.settings.retain(|name, _| name != "QUARANTINE_TABLE" || self.get("consumer.quarantine"));
         let timers = self.only("timers.exists", "timers").filter(|_| self.get("timers.checked"));
         billing.settings.extend(timers.map(|table| ("TIMERS_TABLE".to_owned(), table)));
+        billing
+            .settings
+            .insert("OUTBOX_FORMAT".to_owned(), self.get::<Option<String>>("outbox.format").unwrap_or_default());
         // As `Function::new` does.
         billing.settings.retain(|_, value| !value.is_empty());
         let twin = self.only("consumer.twin", "twin").map(|name| Function { name, ..billing.clone() });
@@ -197,7 +200,8 @@ impl Changed<'_> {
         let mut sweeper = function("outbox-sweeper", &settings, Vec::new());
         sweeper.settings.extend(self.get::<HashMap<String, String>>("sweeper.settings"));
         let relays = ["outbox-relay", "second-relay"].into_iter().take(self.get("relay.count"));
-        let firing = function("outbox-timers", &[("SWEEP", "timers"), ("TIMERS_TABLE", "timers")], Vec::new());
+        let mut firing = function("outbox-timers", &[("SWEEP", "timers"), ("TIMERS_TABLE", "timers")], Vec::new());
+        firing.settings.retain(|name, _| name != "ROUTES" || self.get("timers.routes"));
         let firing = (self.get("timers.exists") && self.get("timers.function")).then_some(firing);
         relays.map(|name| function(name, &settings, vec![mapping.clone()])).chain([sweeper]).chain(firing).collect()
     }

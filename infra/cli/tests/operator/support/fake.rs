@@ -142,6 +142,7 @@ fn usual(call: &Call, consumers: usize) -> Value {
         if name.starts_with('c') {
             settings["INBOX_TABLE"] = json!("inbox");
             settings["EVENT_SOURCE"] = json!(name);
+            settings["OUTBOX_FORMAT"] = json!("10");
         } else {
             let queues: Vec<String> = names().map(|name| format!("http://127.0.0.1/1/{name}")).collect();
             settings["ROUTES"] = json!(json!({"*": queues}).to_string());
