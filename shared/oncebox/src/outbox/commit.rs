@@ -28,7 +28,7 @@ use futures::future::BoxFuture;
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 
-use super::once::KeyUse;
+use super::once::{self, KeyUse};
 use super::{Countdowns, Format, Heads, Routes, Row, Transaction, unkeyed};
 use crate::dynamodb::{CancelCode, CancelReason, Database, Item, StoreError, Table, WriteError};
 use crate::effect::{Outgoing, get_without_run};
@@ -334,7 +334,7 @@ impl Outbox {
             return Ok(Committed { event_ids: Vec::new() });
         }
         let request = self.database.invocations.before_commit();
-        let key = KeyUse::begin(&request, transaction.request.as_ref())?;
+        let key = KeyUse::begin(&request, transaction.request.as_ref()).ok_or(CommitError::KeyUsedTwice)?;
         transaction.stores_result = key.is_of_own_key();
         let commit = async {
             transaction.report_missing_key(&request);
@@ -343,7 +343,7 @@ impl Outbox {
         let committed = match self.database.reporting(commit).await? {
             CommitOutcome::Committed(committed) => committed,
             CommitOutcome::Repeated(RepeatedRequest::Same(first)) if key.is_of_own_key() => {
-                Committed::from_stored(&first)
+                Committed { event_ids: once::event_ids(&first) }
             }
             CommitOutcome::Repeated(repeated) => return Err(repeated.into()),
             CommitOutcome::Outdated(reads) => {
@@ -458,7 +458,7 @@ impl Outbox {
         self.heads().add(&rows, &mut actions, self.database.now()).map_err(Invalid)?;
 
         let mut database = &self.database;
-        let request = request.map(|key| if stores_result { Committed::stored_in(key, &event_ids) } else { key });
+        let request = request.map(|key| if stores_result { once::with_event_ids(key, &event_ids) } else { key });
         if let Some(request) = &request {
             let (inbox, with_inbox) = self.inbox.as_ref().ok_or_else(|| Misconfigured(NO_INBOX.to_owned()))?;
             database = with_inbox;

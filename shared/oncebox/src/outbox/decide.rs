@@ -130,7 +130,7 @@ impl Outbox {
             Ok((transaction.with_key(request.clone().response(&response)), response))
         };
         let run = self.database.invocations.before_commit();
-        let key = KeyUse::begin(&run, Some(request))?;
+        let key = KeyUse::begin(&run, Some(request)).ok_or(CommitError::KeyUsedTwice)?;
         let response = match self.decide_and_commit(&run, Some(request), decide).await {
             Ok(response) => response,
             Err(failure) => match self.explain(failure, Some(request), |_| true).await {

@@ -1,7 +1,6 @@
 //! Commits with a key that the code has chosen, such as a month. A repeat gets the first result and no error, so a loop that used
 //! one key for several commits would silently make only the first.
 
-use super::{CommitError, Committed};
 use crate::guard::Run;
 use crate::inbox::{IdempotentRequest, StoredResponse};
 use crate::mistakes::Mistake;
@@ -10,12 +9,10 @@ use crate::mistakes::Mistake;
 pub(super) struct KeyUse<'a>(Option<(&'a Run, String)>);
 
 impl<'a> KeyUse<'a> {
-    /// Does nothing for a client's key.
-    pub(super) fn begin(request: &'a Run, key: Option<&IdempotentRequest>) -> Result<Self, CommitError> {
-        match key.and_then(IdempotentRequest::own_key) {
-            Some(key) if !request.mark_key(key, true) => Err(CommitError::KeyUsedTwice),
-            key => Ok(Self(key.map(|key| (request, key.to_owned())))),
-        }
+    /// Returns `None` if the request has used the key already. A client's key is not tracked.
+    pub(super) fn begin(request: &'a Run, key: Option<&IdempotentRequest>) -> Option<Self> {
+        let key = key.and_then(IdempotentRequest::own_key);
+        key.is_none_or(|key| request.mark_key(key, true)).then(|| Self(key.map(|key| (request, key.to_owned()))))
     }
 
     pub(super) fn is_of_own_key(&self) -> bool {
@@ -35,19 +32,17 @@ impl Drop for KeyUse<'_> {
     }
 }
 
-impl Committed {
-    /// Returns the key with the ids of a commit's events as its response.
-    pub(super) fn stored_in(key: IdempotentRequest, event_ids: &[String]) -> IdempotentRequest {
-        if !key.response.body.is_empty() {
-            Mistake::ArgumentIgnored
-                .report("a key of IdempotentRequest::once stores the commit's result, and not .response(…)");
-        }
-        let body = serde_json::Value::from(event_ids).to_string();
-        key.stored(StoredResponse { body, head: None }, None).always_store_response()
+/// Returns the key with the ids of a commit's events as its response.
+pub(super) fn with_event_ids(key: IdempotentRequest, event_ids: &[String]) -> IdempotentRequest {
+    if !key.response.body.is_empty() {
+        Mistake::ArgumentIgnored
+            .report("a key of IdempotentRequest::once stores the commit's result, and not .response(…)");
     }
+    let body = serde_json::Value::from(event_ids).to_string();
+    key.stored(StoredResponse { body, head: None }, None).always_store_response()
+}
 
-    /// The first commit has stored no ids if it was made by `run_idempotent`.
-    pub(super) fn from_stored(first: &StoredResponse) -> Self {
-        Self { event_ids: serde_json::from_str(&first.body).unwrap_or_default() }
-    }
+/// The first commit has stored no ids if it was made by `run_idempotent`.
+pub(super) fn event_ids(first: &StoredResponse) -> Vec<String> {
+    serde_json::from_str(&first.body).unwrap_or_default()
 }

@@ -32,7 +32,6 @@ pub(super) struct Place<'a> {
 
 /// What a stream record says about the outbox table.
 #[derive(Debug, PartialEq, Eq)]
-#[expect(clippy::large_enum_variant, reason = "nearly every record is a new row")]
 pub(super) enum RowChange {
     /// A row to publish.
     NewRow(Row),
