@@ -16,6 +16,8 @@ pub(crate) const NEVER_IF_PENDING: &str =
 pub(crate) const REFUSED_FINAL_DISCARD: &str = "docs/operations.md#a-final-discard-is-refused";
 /// Follows an action in a history.
 pub(crate) const NOT_CONFIRMED: &str = ", but AWS did not confirm it";
+/// Why a consumer drops the event of a timer.
+pub(crate) const CANCELLED: &str = "its timer was cancelled or moved before a consumer had committed the event";
 /// The state of a message whose stored error is from before its edit.
 pub(crate) const EDITED: &str = "edited, not redriven";
 

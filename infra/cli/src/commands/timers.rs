@@ -80,6 +80,8 @@ pub(crate) struct Details {
 pub(crate) struct Changed {
     pub(crate) action: Verb,
     pub(crate) is_dry_run: bool,
+    /// Whether the timer had fired and a consumer has claimed its event, which a cancel then does not stop.
+    pub(crate) is_claimed: bool,
     /// As it was before.
     pub(crate) timer: Shown,
 }
@@ -99,7 +101,7 @@ pub(crate) async fn list(aws: &Aws, system: &System, entity: Option<&Entity>, li
 
 pub(crate) async fn show(aws: &Aws, system: &System, target: &Target, with_body: bool) -> Result<Details, Failure> {
     let mut timers = Vec::new();
-    for Waiting { timer, .. } in target.find(aws, system).await? {
+    for Waiting { timer, .. } in target.find(aws, system, false).await? {
         if with_body {
             record(aws, system, "read", &timer).await?;
         }
@@ -118,7 +120,7 @@ pub(crate) async fn change(
     target: &Target,
     writing: Writing,
 ) -> Result<Changed, Failure> {
-    let found = target.find(aws, system).await?;
+    let found = target.find(aws, system, verb == Verb::Cancel).await?;
     let [waiting] = found.as_slice() else {
         let names: Vec<String> = found.iter().map(|one| arguments(&one.timer)).collect();
         return Err(Failure::Usage(text!("several timers match; name one of: {}", names.join(", "))));
@@ -130,6 +132,9 @@ pub(crate) async fn change(
             return Err(Failure::Usage(text!("the timer cannot be fired: {problem}; correct its row, or cancel it")));
         }
         (Verb::Fire, None) => ("fire", format!("Fire {subject} now?")),
+        (Verb::Cancel, _) if waiting.timer.fired_at.is_some() => {
+            ("cancel", format!("Cancel {subject}, so that its event is dropped unless a consumer has claimed it?"))
+        }
         (Verb::Cancel, _) => ("cancel", format!("Cancel {subject}, so that its event never occurs?")),
     };
     let proceeds = writing.proceed(operator, &question)?;
@@ -137,7 +142,9 @@ pub(crate) async fn change(
         record(aws, system, action, &waiting.timer).await?;
         waiting.change(aws, verb).await?;
     }
-    Ok(Changed { action: verb, is_dry_run: !proceeds, timer })
+    // No claim succeeds after the cancel.
+    let is_claimed = aws.gaps.note(waiting.is_claimed(aws).await).unwrap_or_default();
+    Ok(Changed { action: verb, is_dry_run: !proceeds, is_claimed, timer })
 }
 
 /// Returns what to do about the timers that need a person.
@@ -178,11 +185,11 @@ fn arguments(timer: &Timer) -> String {
 }
 
 impl Target {
-    /// Returns at least one timer.
-    async fn find(&self, aws: &Aws, system: &System) -> Result<Vec<Waiting>, Failure> {
+    /// Returns at least one timer. If none waits, `or_fired` accepts those that have fired.
+    async fn find(&self, aws: &Aws, system: &System, or_fired: bool) -> Result<Vec<Waiting>, Failure> {
         check_has_timers(system)?;
         let reader = aws.without_gaps();
-        let mut found = timers::of_entity(&reader, system, &self.entity, usize::MAX, &BTreeSet::new()).await;
+        let mut found = timers::with_fired(&reader, system, &self.entity, usize::MAX, &BTreeSet::new()).await;
         if reader.gaps.has(Weight::Failure) {
             return Err(Failure::Failed(Text::join(reader.gaps.all(), "; ")));
         }
@@ -192,6 +199,10 @@ impl Target {
                 && fits(&self.event_type, &timer.event_type)
                 && fits(&self.shown, &timer.event_id)
         });
+        let waits = |one: &Waiting| one.timer.fired_at.is_none();
+        if !or_fired || found.iter().any(waits) {
+            found.retain(waits);
+        }
         if !found.is_empty() {
             Ok(found)
         } else if self.shown.is_some() {
@@ -207,11 +218,13 @@ impl Shown {
     pub(crate) fn new(timer: &Timer, now: Timestamp) -> Self {
         let Timer { aggregate, event_type, name, event_id, route, body, due_at, created_at, problem, .. } =
             timer.clone();
+        let due_at = timer.fired_at.unwrap_or(due_at);
         let ahead = due_at.saturating_sub(now.as_millisecond());
         let distance = Duration::from_millis(ahead.unsigned_abs());
-        let late = if ahead < 0 { distance } else { Duration::ZERO };
+        let late = if ahead < 0 && timer.fired_at.is_none() { distance } else { Duration::ZERO };
         let state = match &problem {
             Some(_) => "cannot be fired".to_owned(),
+            None if timer.fired_at.is_some() => format!("fired {} ago", wording::duration(distance)),
             None if ahead > 0 => format!("due in {}", wording::duration(distance)),
             None if late > USUAL_DELAY => format!("{} late", wording::duration(late)),
             None => "due now".to_owned(),
@@ -245,6 +258,9 @@ impl Changed {
             Verb::Fire => {
                 format!("The timer {name} of {aggregate} is due now. {event_type} is published within a minute.")
             }
+            Verb::Cancel if self.is_claimed => format!(
+                "The timer {name} of {aggregate} is not set again. A consumer had claimed its event, so {event_type} takes effect."
+            ),
             Verb::Cancel => format!("The timer {name} of {aggregate} is cancelled."),
         }
     }

@@ -186,6 +186,7 @@ fn settled_by(answer: &Answer) -> Option<State> {
     match answer.verdict {
         Verdict::Duplicate if answer.is_discarded => Some(State::FinallyDiscarded),
         Verdict::Duplicate | Verdict::Stale => Some(State::Applied),
+        Verdict::Cancelled => Some(State::Cancelled),
         Verdict::Unhandled => Some(State::Ignored),
         Verdict::New
         | Verdict::Transient
@@ -201,6 +202,7 @@ fn settled_by(answer: &Answer) -> Option<State> {
 fn decide(reach: Reach, answer: &Answer, records: &Records, age: Option<Age>) -> State {
     match records.inbox_row {
         Some(InboxRow::Discarded) => return State::FinallyDiscarded,
+        Some(InboxRow::Cancelled) => return State::Cancelled,
         // Only the consumer knows whether an operator has finished such an event.
         Some(InboxRow::InRestoreSpan) if !answer.is_unanswered() => return State::LostInRestore,
         // The consumer rejects an event whose inbox row has other content. Without an edit, two events have one id.

@@ -29,6 +29,7 @@ pub(super) enum InboxRow {
     Applied,
     InRestoreSpan,
     Discarded,
+    Cancelled,
 }
 
 /// When a consumer's tables and its oldest queue were created, in epoch milliseconds. It has no records of earlier events.
@@ -64,6 +65,8 @@ impl Records {
             records.inbox_row = inbox::applied(aws, consumer, key).await?.map(|row| {
                 if row.is_discarded {
                     InboxRow::Discarded
+                } else if row.is_cancelled {
+                    InboxRow::Cancelled
                 } else if is_in_restore_span(consumer, row.applied_at) {
                     InboxRow::InRestoreSpan
                 } else {

@@ -11,6 +11,8 @@ pub(crate) enum State {
     NotSent,
     /// The consumer has no handler for such events, or ignores them by name.
     Ignored,
+    /// The event's timer was cancelled or moved before a consumer had committed the event.
+    Cancelled,
     /// The event has an inbox row without an effect, so every copy is a duplicate.
     FinallyDiscarded,
     /// The event has an inbox row, but a restore has lost its writes.
@@ -86,6 +88,7 @@ impl State {
             Self::Unpublished
             | Self::NotSent
             | Self::Ignored
+            | Self::Cancelled
             | Self::FinallyDiscarded
             | Self::LostInRestore
             | Self::Applied

@@ -53,9 +53,22 @@ pub(crate) async fn soonest(aws: &Aws, system: &System, limit: usize) -> Vec<Wai
     found
 }
 
-/// Returns the timers of an entity, the soonest first. An id without a type is searched in `max_rows` of each table, and
-/// then with the types in `kinds` and in the routes.
+/// Returns the waiting timers of an entity, as [`with_fired`] finds them.
 pub(crate) async fn of_entity(
+    aws: &Aws,
+    system: &System,
+    entity: &Entity,
+    max_rows: usize,
+    kinds: &BTreeSet<String>,
+) -> Vec<Waiting> {
+    let mut found = with_fired(aws, system, entity, max_rows, kinds).await;
+    found.retain(|one| one.timer.fired_at.is_none());
+    found
+}
+
+/// Returns the timers of an entity that have fired, and then those that wait, the soonest first. An id without a type is searched in
+/// `max_rows` of each table, and then with the types in `kinds` and in the routes.
+pub(crate) async fn with_fired(
     aws: &Aws,
     system: &System,
     entity: &Entity,
@@ -73,7 +86,7 @@ pub(crate) async fn of_entity(
         }
         let mut found = Vec::new();
         for key in keys {
-            found.extend(Timers::new(aws.database.clone(), table).of(&key).await?);
+            found.extend(Timers::new(aws.database.clone(), table).including_fired().of(&key).await?);
         }
         Ok(found)
     };
@@ -95,6 +108,15 @@ async fn of_each_table(
 }
 
 impl Waiting {
+    /// Returns whether the timer has fired, and a consumer has committed effects for its event.
+    pub(crate) async fn is_claimed(&self, aws: &Aws) -> Result<bool, Failure> {
+        if self.timer.fired_at.is_none() {
+            return Ok(false);
+        }
+        let timers = Timers::new(aws.database.clone(), self.table.as_str());
+        timers.is_claimed(&self.timer.event_id).await.map_err(Failure::of(format!("read the timers in {}", self.table)))
+    }
+
     /// Makes the timer due now, or cancels it, unless it has changed since it was read.
     pub(crate) async fn change(&self, aws: &Aws, verb: Verb) -> Result<(), Failure> {
         let timers = Timers::new(aws.database.clone(), self.table.as_str());

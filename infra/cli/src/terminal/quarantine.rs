@@ -49,6 +49,7 @@ impl Print for Details {
                 ("reason", reason.clone()),
                 ("state", if message.is_edited { EDITED.to_owned() } else { String::new() }),
                 (if message.is_edited { "error before the edit" } else { "error" }, wording::stored_error(detail)),
+                ("cancelled", if message.is_cancelled { wording::CANCELLED.to_owned() } else { String::new() }),
                 ("event type", event_type.clone()),
                 ("entity", aggregate_id.clone()),
                 ("came from", received_from.clone()),

@@ -1,16 +1,72 @@
 //! `oncebox timers`, and timers in the other commands.
 
-use oncebox_testing::text;
+use aws_sdk_dynamodb::types::AttributeValue;
+use oncebox_testing::{item, number, text};
 use oncebox_tests::Stack;
 use serde_json::{Value, json};
 
+use crate::support::aws::patient_stack;
 use crate::support::fake::{FUNCTION, FakeAws, page_of};
-use crate::support::rows::{put, put_all, timer};
+use crate::support::rows::{create_account, put, put_all, timer};
 use crate::support::site::Site;
-use crate::support::tool::{Run, Tool};
+use crate::support::tool::{Run, Tool, wait_for};
 
 fn names(report: &Value) -> Vec<&str> {
     report["timers"].as_array().unwrap().iter().map(|timer| timer["name"].as_str().unwrap()).collect()
+}
+
+async fn waiting(stack: &Stack) -> usize {
+    stack.items("timers").await.iter().filter(|row| row.contains_key("due_at")).count()
+}
+
+/// `billing` emits nothing. It quarantines the refund of an order that is refunded already.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_cancels_a_fired_timer_until_its_event_is_claimed() {
+    let stack = patient_stack(&["--parameter", "OutboxKeepDays=7"]);
+    let tool = Tool::new(&stack, "fired-timers");
+    create_account(&stack, "a-1").await;
+    for (id, is_refunded) in [("claimed", false), ("dropped", true), ("erased", true)] {
+        let order = format!("order-{id}");
+        let charge = [("order_id", text(&order)), ("account_id", text("a-1")), ("amount_cents", number(100))];
+        let mut charge = item(charge);
+        charge.insert("refunded".to_owned(), AttributeValue::Bool(is_refunded));
+        put(&stack, "charges", charge).await;
+
+        let data = json!({"order_id": order, "account_id": "a-1", "sku": "pen", "quantity": 1, "amount_cents": 100, "reason": "out_of_stock"});
+        let body = json!({"specversion": "1.0", "id": id, "source": "order-api", "type": "StockRejected", "aggregatetype": "Order",
+            "subject": order, "sequence": "2", "data": data});
+        let mut row = timer(&format!("Order#{order}"), "refund", -1);
+        row.extend(item([("sk", text("StockRejected#refund")), ("event_type", text("StockRejected"))]));
+        row.extend(item([("event_id", text(id)), ("body", text(body.to_string()))]));
+        put(&stack, "timers", row).await;
+    }
+    stack.invoke("outbox-timers", &json!({})).await.unwrap();
+    wait_for(&tool, "claimed", "billing applied").await;
+    wait_for(&tool, "dropped", "billing quarantined").await;
+    wait_for(&tool, "erased", "billing quarantined").await;
+    assert_eq!(names(&tool.json(&["timers", "list", "order-dropped"]).1), [""; 0]);
+
+    let is_cancelled = |id| tool.json(&["quarantine", "show", id]).1["messages"][0]["is_cancelled"].clone();
+    assert_eq!(is_cancelled("dropped"), false);
+    for (order, is_claimed) in [("Order#order-claimed", true), ("Order#order-dropped", false)] {
+        let (status, changed) = tool.json(&["timers", "cancel", order, "--yes"]);
+        assert_eq!((status, &changed["is_claimed"]), (0, &json!(is_claimed)), "{changed}");
+    }
+    assert_eq!([is_cancelled("dropped"), is_cancelled("erased")], [true, false]);
+    let site = Site::open(&tool, &["ui"]).await;
+    let (page, _) = site.read_until("/message?event=dropped&consumer=billing", "</html>").await;
+    assert!(page.contains("A redrive drops the event"), "{page}");
+
+    assert_eq!(tool.json(&["quarantine", "redrive", "dropped", "--consumer", "billing", "--yes"]).1["done"], 1);
+    wait_for(&tool, "dropped", "billing cancelled").await;
+    assert!(tool.text(&["trace", "dropped"]).contains("its timer was cancelled or moved"));
+    assert_eq!(stack.items("accounts").await[0]["balance_cents"], number(10_100));
+
+    tool.run(&["erase", "Order#order-erased", "--yes"]);
+    let rows = stack.items("timers").await;
+    assert_eq!(Vec::from_iter(rows.iter().map(|row| &row["pk"])), [&text("#claim#claimed")]);
+    let (status, report) = tool.json(&["reconcile", "--until", "2100-01-01"]);
+    assert_eq!((status, &report["consumers"]["billing"]["applied"]), (0, &json!(1)), "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -50,7 +106,7 @@ async fn an_operator_lists_fires_and_cancels_timers() {
     assert_eq!(tool.json(&["timers", "fire", "o-1", "--yes"]).0, 0);
     let has_fired = async || {
         stack.invoke("outbox-timers", &json!({})).await.unwrap();
-        stack.items("timers").await.len() == 1
+        waiting(&stack).await == 1
     };
     stack.wait_for("the timer's event", has_fired).await;
     let (_, story) = tool.json(&["trace", "Order#o-1"]);
@@ -69,7 +125,7 @@ async fn an_operator_lists_fires_and_cancels_timers() {
     rescheduled.insert("event_id".to_owned(), text("newer"));
     put(&stack, "timers", rescheduled).await;
     let (_, refused) = site.post("/timer", &cancel, &site.origin).await;
-    assert!(refused.contains("rescheduled in the meantime") && stack.items("timers").await.len() == 1, "{refused}");
+    assert!(refused.contains("rescheduled in the meantime") && waiting(&stack).await == 1, "{refused}");
     let read_only = Site::open(&tool, &["ui"]).await;
     assert_eq!(read_only.post("/timer", "entity=o-2&event=newer&verb=cancel", &read_only.origin).await.0, 403);
     assert!(!read_only.read_until("/timers", "</html>").await.0.contains("Fire now"));

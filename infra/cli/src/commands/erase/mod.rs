@@ -153,14 +153,19 @@ impl Eraser<'_> {
     async fn plan(self) -> Result<Plan, Failure> {
         let Self { aws, system, entity } = self;
         let mut plan = Plan::default();
-        for waiting in timers::of_entity(aws, system, entity, usize::MAX, &BTreeSet::new()).await {
+        for waiting in timers::with_fired(aws, system, entity, usize::MAX, &BTreeSet::new()).await {
             let timer = &waiting.timer;
             plan.kinds.insert(split(&timer.aggregate).0.to_owned());
             let payload = Payload {
                 place: "timers".to_owned(),
                 id: timer.name.clone(),
                 event_type: timer.event_type.clone(),
-                note: format!("due at {} UTC; never fires", wording::time(timer.due_at)),
+                note: match timer.fired_at {
+                    Some(at) => {
+                        format!("fired at {} UTC; its event is dropped unless it is claimed", wording::time(at))
+                    }
+                    None => format!("due at {} UTC; never fires", wording::time(timer.due_at)),
+                },
                 next: None,
             };
             plan.writes.push((payload, Write::Timer(Box::new(waiting))));

@@ -1,8 +1,8 @@
 //! Shows the messages of an event or of a saved list.
 
 use futures::stream::{self, TryStreamExt};
-use oncebox::event::MessageAttributes;
-use oncebox::operations::{Entry, Quarantine};
+use oncebox::event::{Envelope, MessageAttributes};
+use oncebox::operations::{Entry, Quarantine, Timers};
 use serde::Serialize;
 
 use super::message::not_in_quarantine;
@@ -41,6 +41,8 @@ pub(crate) struct Detail {
     pub(crate) last_failed_at: i64,
     /// Whether it was edited and not redriven since. The error is then from before the edit, and the last time is the edit's.
     pub(crate) is_edited: bool,
+    /// Whether the event's timer was cancelled or moved, so that a redrive drops the event.
+    pub(crate) is_cancelled: bool,
     pub(crate) bytes: usize,
     /// What people did with the message.
     pub(crate) history: Vec<Action>,
@@ -66,7 +68,7 @@ pub(crate) async fn show(
 ) -> Result<Details, Failure> {
     let cases = find(aws, system, target, consumer).await?;
     let reader = if with_body { Some(aws.user().await?) } else { None };
-    let details = stream::iter(cases.iter().map(Ok)).map_ok(|case| detail(aws, case, reader.as_deref()));
+    let details = stream::iter(cases.iter().map(Ok)).map_ok(|case| detail(aws, system, case, reader.as_deref()));
     let details: Vec<Option<Detail>> = details.try_buffered(CONCURRENT_REQUESTS).try_collect().await?;
     let messages = Vec::from_iter(details.into_iter().flatten());
 
@@ -110,7 +112,7 @@ async fn find(aws: &Aws, system: &System, target: &str, consumer: Option<&str>) 
 }
 
 /// Loads a message. `reader` is the person who has asked for its body.
-async fn detail(aws: &Aws, case: &Case, reader: Option<&str>) -> Result<Option<Detail>, Failure> {
+async fn detail(aws: &Aws, system: &System, case: &Case, reader: Option<&str>) -> Result<Option<Detail>, Failure> {
     let quarantine = Quarantine::new(aws.database.clone(), case.table.as_str());
     let Some(Entry { message, first_failed_at, last_failed_at, .. }) = quarantine.load(&case.key()).await? else {
         return Ok(None);
@@ -121,6 +123,7 @@ async fn detail(aws: &Aws, case: &Case, reader: Option<&str>) -> Result<Option<D
     let with_body = reader.is_some();
     let history = aws.gaps.note(audit::find(aws, &case.table, &case.pk).await).unwrap_or_default();
     let is_edited = audit::is_edit(&history, last_failed_at, &format!("{}: {}", message.reason, message.detail));
+    let is_cancelled = aws.gaps.note(is_cancelled(aws, system, case, &message.body).await).unwrap_or_default();
     Ok(Some(Detail {
         id: case.id.clone(),
         consumer: message.owner,
@@ -135,6 +138,7 @@ async fn detail(aws: &Aws, case: &Case, reader: Option<&str>) -> Result<Option<D
         first_failed_at,
         last_failed_at,
         is_edited,
+        is_cancelled,
         bytes: message.body.len(),
         history,
         body: with_body.then_some(message.body),
@@ -142,6 +146,14 @@ async fn detail(aws: &Aws, case: &Case, reader: Option<&str>) -> Result<Option<D
         message_group: message.message_group.filter(|_| with_body),
         fingerprint: quarantined::fingerprint(&case.table, &case.key(), last_failed_at),
     }))
+}
+
+async fn is_cancelled(aws: &Aws, system: &System, case: &Case, body: &str) -> Result<bool, Failure> {
+    let consumer = system.consumers().find(|consumer| consumer.owner() == case.owner);
+    let table = consumer.and_then(|consumer| consumer.setting(Setting::TimersTable));
+    let (Some(table), Ok(event)) = (table, Envelope::from_message_body(body)) else { return Ok(false) };
+    let timers = Timers::new(aws.database.clone(), table);
+    timers.is_cancelled(&event).await.map_err(Failure::of(format!("read the timers in {table}")))
 }
 
 impl Report for Details {

@@ -68,7 +68,7 @@ impl<'a> Tally<'a> {
                 *self.comparison.refused.entry(who.to_owned()).or_default() += 1;
                 return;
             }
-            State::Unpublished | State::NotSent | State::Ignored => return,
+            State::Unpublished | State::NotSent | State::Ignored | State::Cancelled => return,
             State::Applied => (|counts| &mut counts.applied, None),
             State::LostInRestore => {
                 self.needs_redo = true;

@@ -85,7 +85,8 @@ impl<'a> Chooser<'a> {
 
     pub(super) fn can_have_effect(&self, state: &State) -> bool {
         state.is_replayed()
-            || !self.options.missing && !matches!(state, State::Applied | State::Ignored | State::FinallyDiscarded)
+            || !self.options.missing
+                && !matches!(state, State::Applied | State::Ignored | State::Cancelled | State::FinallyDiscarded)
     }
 
     /// Decides about each event without regard to the others of its entity.
@@ -257,7 +258,12 @@ impl<'a> Chooser<'a> {
             return false;
         };
         match judgement.state {
-            State::Unpublished | State::NotSent | State::Unsubscribed | State::Ignored | State::Quarantined => false,
+            State::Unpublished
+            | State::NotSent
+            | State::Unsubscribed
+            | State::Ignored
+            | State::Cancelled
+            | State::Quarantined => false,
             State::Applied | State::LostInRestore | State::FinallyDiscarded => true,
             State::Missing if !self.options.covers(later) => false,
             State::Discarded | State::Doubtful(_) | State::Unknown | State::Missing => !is_sent,

@@ -164,6 +164,7 @@ impl<'a> Plan<'a> {
             | State::NotSent
             | State::Unsubscribed
             | State::Ignored
+            | State::Cancelled
             | State::Applied
             | State::Unknown
             | State::Missing => None,

@@ -33,7 +33,7 @@ use crate::tables::existing_keys;
 use crate::tables::kept_events::KeptEvents;
 use crate::tables::outbox::Row;
 use crate::text::{Text, text};
-use crate::wording::{self, count};
+use crate::wording::{self, CANCELLED, count};
 
 /// How long an event can be on its way to a consumer that works.
 const USUAL_DELAY: Duration = Duration::from_secs(60);
@@ -107,6 +107,7 @@ impl Delivery<'_> {
         let doubt = match &judged.state {
             State::Unpublished | State::NotSent | State::Ignored | State::Unsubscribed => return None,
             State::Applied => return (!is_stored).then(|| step(What::Applied, "its item says so, without a time")),
+            State::Cancelled => return (!is_stored).then(|| step(What::Cancelled, CANCELLED)),
             // Their steps come from the tables, with what people have done.
             State::Quarantined | State::Discarded | State::FinallyDiscarded => return None,
             State::LostInRestore => {

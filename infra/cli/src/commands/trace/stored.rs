@@ -18,7 +18,7 @@ use crate::tables::audit::{self, Action};
 use crate::tables::existing_keys::{self, Partitions};
 use crate::tables::{inbox, quarantined};
 use crate::text::{Text, text};
-use crate::wording::{EDITED, NOT_CONFIRMED};
+use crate::wording::{CANCELLED, EDITED, NOT_CONFIRMED};
 
 #[derive(Debug, Default)]
 pub(super) struct Stored {
@@ -98,18 +98,18 @@ impl Tables<'_> {
 
     async fn inbox(&self, key: &str, stored: &mut Stored) -> Result<(), Failure> {
         if let Some(applied) = inbox::applied(self.aws, self.function, key).await? {
-            let detail = if applied.is_discarded {
-                "finally, so every copy is a duplicate".into()
+            let (what, detail) = if applied.is_discarded {
+                (What::Discarded, "finally, so every copy is a duplicate".into())
+            } else if applied.is_cancelled {
+                (What::Cancelled, CANCELLED.into())
             } else if is_in_restore_span(self.function, applied.applied_at) {
-                text!("near the backup or after it; ")
-                    + Suggest::RestoreDryRun.within(&self.system.scope).in_backticks()
-                    + " shows whether it is still lost"
+                let restore = Suggest::RestoreDryRun.within(&self.system.scope).in_backticks();
+                (What::Applied, text!("near the backup or after it; ") + restore + " shows whether it is still lost")
             } else if applied.is_redone {
-                "redone after a restore".into()
+                (What::Applied, "redone after a restore".into())
             } else {
-                Text::default()
+                (What::Applied, Text::default())
             };
-            let what = if applied.is_discarded { What::Discarded } else { What::Applied };
             stored.steps.push(Step::new(Some(applied.applied_at), self.function.owner(), what, detail));
             stored.event_type = applied.event_type;
         }

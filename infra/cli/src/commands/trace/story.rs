@@ -139,6 +139,8 @@ pub(crate) enum What {
     NotPublished,
     Call,
     Applied,
+    /// The consumer drops the event because of its timer.
+    Cancelled,
     Failed,
     /// A failure that a retry or a person has ended.
     FailedEarlier,
@@ -177,6 +179,7 @@ impl What {
             Self::NotPublished => "not published",
             Self::Call => "HTTP call",
             Self::Applied => "applied",
+            Self::Cancelled => "cancelled",
             Self::Failed => "failed",
             Self::FailedEarlier => "failed earlier",
             Self::Quarantined => "quarantined",
@@ -193,7 +196,7 @@ impl What {
 
     /// Returns whether the function will do nothing more with the event by itself.
     pub(super) fn is_final(self) -> bool {
-        matches!(self, Self::Applied | Self::Quarantined | Self::Discarded)
+        matches!(self, Self::Applied | Self::Cancelled | Self::Quarantined | Self::Discarded)
     }
 }
 
@@ -243,7 +246,10 @@ impl Event {
         }
 
         let deliveries = steps.iter().filter(|step| {
-            matches!(step.what, What::Applied | What::Call | What::Failed | What::FailedEarlier | What::Quarantined)
+            matches!(
+                step.what,
+                What::Applied | What::Cancelled | What::Call | What::Failed | What::FailedEarlier | What::Quarantined
+            )
         });
         if let Some(delivered) = deliveries.filter_map(|step| step.at).min()
             && let Some(published) = steps.iter_mut().find(|step| step.what == What::Published)
@@ -346,7 +352,11 @@ impl Trace {
     /// Returns whether every selected consumer is known to have applied every event.
     pub(crate) fn is_complete(&self) -> bool {
         let is_open = |step: &Step| {
-            step.is_stop() || matches!(step.what, What::NoRecord | What::Doubtful | What::Unread | What::Discarded)
+            step.is_stop()
+                || matches!(
+                    step.what,
+                    What::NoRecord | What::Doubtful | What::Unread | What::Discarded | What::Cancelled
+                )
         };
         self.limits.is_empty()
             && self.warnings.is_empty()

@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::shell::{Options, Suggest};
 use crate::tables::audit::{Action, is_edit};
 use crate::ui::request::NewBody;
-use crate::wording::{EDITED, NOT_CONFIRMED, count, printable, stored_error};
+use crate::wording::{CANCELLED, EDITED, NOT_CONFIRMED, count, printable, stored_error};
 
 /// `open_calls` has an entry for each message.
 pub(crate) fn page(details: &Details, open_calls: &[Option<OpenCall>], scope: &Options, allow_writes: bool) -> Markup {
@@ -26,6 +26,7 @@ pub(crate) fn page(details: &Details, open_calls: &[Option<OpenCall>], scope: &O
                     @if message.is_edited { (badge(Tone::Info, EDITED)) } @else { (quarantine::reason(&message.reason)) }
                 }
                 p.cause { @if message.is_edited { "Before the edit: " } (printable(&stored_error(&message.detail))) }
+                @if message.is_cancelled { p { "A redrive drops the event, because " (CANCELLED) "." } }
                 (actions::of_message(&message.id, &message.consumer, scope, Standing { fingerprint: message.fingerprint, open_call: open_call.as_ref() }, allow_writes))
             }
             div.halves {
