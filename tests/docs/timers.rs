@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -18,7 +19,6 @@ struct PaymentReceived {
 #[derive(Serialize, Deserialize)]
 struct HoldEnded {
     id: String,
-    ends_at: Timestamp,
 }
 oncebox::event!(SeatsReserved = "SeatsReserved", aggregate "Reservation", id id);
 oncebox::event!(PaymentReceived = "PaymentReceived", aggregate "Reservation", id id);
@@ -47,9 +47,7 @@ async fn hold(event: Message<SeatsReserved>, reads: Reads, table: Table) -> Resu
     }
     let held = table.item(&event.id).set("status", "held").set("ends_at", ends_at);
     // A name has one timer for each entity, so this moves an earlier one.
-    Ok(Effects::new()
-        .apply(held)
-        .schedule("unpaid", ends_at, HoldEnded { id: event.id.clone(), ends_at }))
+    Ok(Effects::new().apply(held).schedule("unpaid", ends_at, HoldEnded { id: event.id.clone() }))
 }
 
 async fn pay(event: Message<PaymentReceived>, reads: Reads, table: Table) -> Result<Effects, HandlerError> {
@@ -61,14 +59,8 @@ async fn pay(event: Message<PaymentReceived>, reads: Reads, table: Table) -> Res
     Ok(Effects::new().apply(paid).cancel::<HoldEnded>(&event.id, "unpaid"))
 }
 
-async fn expire(event: Message<HoldEnded>, reads: Reads, table: Table) -> Result<Effects, HandlerError> {
-    // A timer can fire just before it is cancelled or moved.
-    // It can be hours late, so a reminder must test that its occasion is after `event.now()`.
-    // A reminder also stores `reminded_for`, the occasion's time, and skips an equal one.
-    let found: Option<Reservation> = reads.get_item(&table, &event.id).await?;
-    if found.is_none_or(|found| found.status != "held" || found.ends_at != Some(event.ends_at)) {
-        return Ok(Effects::new());
-    }
+async fn expire(event: Message<HoldEnded>, table: Table) -> Result<Effects, HandlerError> {
+    // A timer can be hours late, so a reminder must test that its occasion is after `event.now()`.
     // Store the result even if you mainly emit an event, or `pay` would still find the reservation held.
     Ok(Effects::new().apply(table.item(&event.id).set("status", "expired")))
 }
@@ -83,17 +75,9 @@ struct Tick {
 }
 oncebox::event!(Tick = "Tick", aggregate "Meter", id id);
 
-#[derive(Deserialize)]
-struct Meter {
-    is_running: Option<bool>,
-}
-
 const HOUR: Duration = Duration::from_secs(3600);
 
-async fn charge(event: Message<Tick>, reads: Reads, meters: Table) -> Result<Effects, HandlerError> {
-    let Some(Meter { is_running: Some(true) }) = reads.get_item(&meters, &event.id).await? else {
-        return Ok(Effects::new());
-    };
+async fn charge(event: Message<Tick>, meters: Table) -> Result<Effects, HandlerError> {
     let due = event.occurred_at().unwrap_or(event.now());
     let charged = meters.item(&event.id).add("hours", 1);
     Ok(Effects::new().apply(charged).schedule("hourly", due + HOUR, Tick::clone(&event)))
@@ -111,7 +95,7 @@ async fn poll(event: Message<Tick>, meters: Table) -> Result<Effects, HandlerErr
 #[test]
 fn one_timer_catches_up_and_the_other_skips() {
     let meters = |env: &Env| env.consumer("meters", env.table("METERS_TABLE", ["id"]));
-    let meter = json!({ "id": "m-1", "is_running": true });
+    let meter = json!({ "id": "m-1" });
     let system = || Given::new().strict().table("meters", ["id"]).put("meters", &meter).system().seeds([0]);
     let catching_up = system().function(move |env| meters(env).on(charge), Subscription::all());
     let skipping = system().function(move |env| meters(env).on(poll), Subscription::all());
@@ -126,13 +110,11 @@ fn one_timer_catches_up_and_the_other_skips() {
     }
 }
 
-/// Returns the event of a hold that begins with the kit's clock.
-fn ended() -> HoldEnded {
-    HoldEnded { id: "r-1".into(), ends_at: "2027-01-15T08:15:00Z".parse().unwrap() }
-}
+/// The end of a hold that begins with the kit's clock.
+const ENDS_AT: &str = "2027-01-15T08:15:00Z";
 
 fn held() -> Scenario<Consumer> {
-    let reservation = json!({"id": "r-1", "status": "held", "ends_at": ended().ends_at});
+    let reservation = json!({"id": "r-1", "status": "held", "ends_at": ENDS_AT});
     Given::new()
         .strict()
         .table("reservations", ["id"])
@@ -141,10 +123,25 @@ fn held() -> Scenario<Consumer> {
 }
 
 #[test]
-fn a_timer_that_has_fired_before_it_was_moved_ends_no_hold() {
-    held().when(&ended()).then_has("reservations", "r-1", json!({"status": "expired"}));
-    let extended = held().wait(HOUR / 6).when(&SeatsReserved { id: "r-1".into() }).when(&ended());
-    extended.then_has("reservations", "r-1", json!({"status": "held"}));
+fn a_timer_that_has_fired_before_it_was_moved_or_cancelled_ends_no_hold() {
+    for status in ["held", "paid"] {
+        // The second event occurs in time, and waits in its queue until the timer has fired.
+        let mut results = BTreeSet::new();
+        system().run(|shop| {
+            shop.publish(&SeatsReserved { id: "r-1".into() });
+            shop.wait(HOUR / 6);
+            match status {
+                "held" => shop.publish(&SeatsReserved { id: "r-1".into() }),
+                _ => shop.publish(&PaymentReceived { id: "r-1".into() }),
+            }
+            shop.hold_back(HOUR / 6);
+            shop.wait(Duration::ZERO);
+            let found = shop.item("reservations", "r-1")["status"].as_str().unwrap().to_owned();
+            assert_eq!(shop.quarantined().is_empty(), found == status || status == "held");
+            results.insert(found);
+        });
+        assert_eq!(results, [status, "expired"].map(String::from).into());
+    }
 }
 
 #[test]
@@ -153,7 +150,7 @@ fn a_late_timer_extends_no_hold_and_a_late_event_shortens_none() {
     held().wait(HOUR).when(&reserved).when(&paid).then_verdicts(["permanent"]);
     held().wait(HOUR).when(SqsMessage::new(&paid).age(HOUR)).then_applied();
     let late = held().when(SqsMessage::new(&reserved).age(HOUR / 6));
-    late.then_has("reservations", "r-1", json!({"ends_at": ended().ends_at}));
+    late.then_has("reservations", "r-1", json!({"ends_at": ENDS_AT}));
 }
 
 #[test]
@@ -168,7 +165,7 @@ fn an_unpaid_hold_expires() {
 }
 
 #[test]
-fn a_payment_cancels_the_timer_and_wins_against_one_that_has_fired() {
+fn a_payment_cancels_the_timer() {
     Given::new()
         .strict()
         .table("reservations", ["id"])
@@ -176,8 +173,6 @@ fn a_payment_cancels_the_timer_and_wins_against_one_that_has_fired() {
         .when(&SeatsReserved { id: "r-1".into() })
         .when(&PaymentReceived { id: "r-1".into() })
         .then_no_timer()
-        .when(&ended())
-        .then_applied()
         .then_has("reservations", "r-1", json!({ "status": "paid" }));
 }
 
@@ -230,20 +225,6 @@ fn a_payment_counts_also_if_it_overtakes_its_hold() {
 }
 
 #[test]
-fn a_payment_that_races_the_end_of_its_hold_is_booked_or_refunded() {
-    system().run(|shop| {
-        shop.publish(&SeatsReserved { id: "r-1".into() });
-        shop.settle();
-        let ends_at = shop.item("reservations", "r-1")["ends_at"].as_str().unwrap().parse().unwrap();
-        shop.publish(&HoldEnded { ends_at, ..ended() });
-        shop.publish(&PaymentReceived { id: "r-1".into() });
-        shop.settle();
-        let expected = if shop.quarantined().is_empty() { "paid" } else { "expired" };
-        assert_eq!(shop.item("reservations", "r-1")["status"], expected);
-    });
-}
-
-#[test]
 fn an_item_without_a_status_is_an_error_and_stays_as_it_is() {
     Given::new()
         .strict()
@@ -252,30 +233,9 @@ fn an_item_without_a_status_is_an_error_and_stays_as_it_is() {
         .function(holds)
         .when(&SeatsReserved { id: "r-1".into() })
         .then_transient("it has no `status`")
-        .when(&ended())
-        .then_transient("it has no `status`")
         .when(&PaymentReceived { id: "r-1".into() })
         .then_transient("it has no `status`")
         .then_item("reservations", ["r-1"], |item| assert!(!item.contains_key("status")));
-}
-
-#[test]
-fn the_timer_of_a_deleted_or_stopped_meter_ends() {
-    let meters = |env: &Env| env.consumer("meters", env.table("METERS_TABLE", ["id"])).on(charge);
-    let rows = [json!({ "id": "deleted", "version": 2 }), json!({ "id": "stopped", "is_running": false })];
-    let given = Given::new()
-        .strict()
-        .table("meters", ["id"])
-        .put("meters", &rows[0])
-        .put("meters", &rows[1]);
-    given.system().function(meters, ["Tick"]).seeds([0]).run(|shop| {
-        for id in ["deleted", "stopped", "unknown"] {
-            shop.publish(&Tick { id: id.into() });
-        }
-        shop.settle();
-        assert_eq!(shop.items("meters"), rows);
-        assert!(shop.kit().timers().is_empty());
-    });
 }
 
 /// The timer of the auction is late, so only the stored deadline refuses a bid.

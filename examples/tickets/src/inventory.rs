@@ -53,8 +53,7 @@ async fn expire(
 ) -> Result<Effects, HandlerError> {
     let id = &event.reservation_id;
     let found: Option<Reservation> = reads.get_item(&tables.reservations, id).await?;
-    // A payment cannot cancel a timer that has just fired, so the status decides.
-    let Some(reservation) = found.filter(|reservation| reservation.status == "held") else {
+    let Some(reservation) = found else {
         return Ok(Effects::new());
     };
     let concert = tables.concerts.item(reservation.concert_id);

@@ -293,17 +293,6 @@ fn an_unpaid_reservation_expires() {
 }
 
 #[test]
-fn a_timer_that_fired_just_before_the_payment_returns_no_seats() {
-    with_reservation(0, "paid")
-        .function(inventory)
-        .when(&HoldEnded {
-            reservation_id: "r-1".into(),
-        })
-        .then_applied()
-        .then_has("concerts", "c-1", json!({ "available": 0 }));
-}
-
-#[test]
 fn a_mail_is_not_sent_twice() {
     let test = tables(0).function(mail).timeout(Duration::from_secs(30));
     let provider = test.kit().provider("MAIL");

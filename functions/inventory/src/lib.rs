@@ -63,8 +63,7 @@ async fn reserve(
     Ok(effects.emit(Emit::new(&StockReserved { line }).sequence(sequence)))
 }
 
-/// Counts the reservations of an article whose payment was late. It needs no check of the order: if the payment's result has
-/// come since the timer fired, it was late all the same.
+/// Counts the reservations of an article whose payment was late.
 async fn count_overdue(event: Message<PaymentOverdue>, stock: Table) -> Result<Effects, HandlerError> {
     let count = stock.item(&event.line.sku).add("overdue", 1).if_exists();
     Ok(Effects::new().apply_or(count, OnConditionFailed::Permanent("the article does not exist".to_owned())))
