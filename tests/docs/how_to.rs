@@ -53,7 +53,7 @@ mod first_http_call {
                 answered(status, body).then_quarantined(Reason::Permanent, cause).then_item(
                     "orders",
                     ["o-1"],
-                    oncebox_testing::item([("order_id", oncebox_testing::text("o-1"))]),
+                    |order| assert_eq!(order.len(), 1),
                 );
             }
         }

@@ -154,7 +154,7 @@ fn an_early_event_is_applied_later_and_one_for_a_deleted_item_is_quarantined_wit
             .on(async |event: Message<Spent>| Handled::Ok(Effects::new().apply(debit(&event.id))))
     }
     given().system().function(billing, Subscription::all()).run(|run| {
-        ["a", "a", "deleted"].into_iter().for_each(|id| _ = run.publish(&Spent { id: id.into() }));
+        ["a", "a", "deleted"].into_iter().for_each(|id| run.publish(&Spent { id: id.into() }));
         run.wait(std::time::Duration::from_secs(5));
         run.publish(&Opened { id: "a".into() });
         run.settle();
