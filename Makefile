@@ -30,7 +30,7 @@ CHECKS = $(sort $(shell grep -o '^check-[a-z0-9-]*' Makefile))
 help: ## list the targets
 	$(call group,Daily work,demo quick test fmt lint)
 	$(call group,More tests,test-rust test-all test-rest test-suites test-rules test-demo test-guides test-scripts)
-	$(call group,Other parts of .ci/run,lint-rust lint-scripts doc features site validate cdk terraform)
+	$(call group,Other parts of .ci/run,lint-rust lint-scripts doc features site tutorial validate cdk terraform)
 	$(call group,Slow checks (see CONTRIBUTING.md),$(CHECKS) compat sim explore bench latency)
 	$(call group,Releases,version repository build-release package bundle picture)
 	$(call group,Tools,build watch demo-stop test-tools examples browser clean-local help)
@@ -186,6 +186,15 @@ site: $(BUILT) infra/site/node_modules/.package-lock.json ## build the manual wi
 infra/site/node_modules/.package-lock.json: infra/site/package-lock.json
 	cd infra/site && npm ci --no-audit --no-fund
 	@touch $@
+
+.PHONY: tutorial
+tutorial: $(BUILT) ## build the tutorial chapter by chapter on a copy of the starter, and run each chapter's tests
+	cd tests/tutorial && python3 -m unittest
+
+.PHONY: check-tutorial
+check-tutorial: $(if $(NO_BUILD),,build) ## follow the tutorial in a new project, and run its commands beside `make dev`: NO_BUILD=1
+	$(VENV) emulator runner cargo-lambda sam
+	$(SYSTEM_TESTS) -m system.projects.tutorial_test
 
 .PHONY: features
 features: $(BUILT) ## check that each Cargo feature of the library compiles alone

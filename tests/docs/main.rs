@@ -92,7 +92,8 @@ fn every_rust_example_is_part_of_this_test() {
     let sources: String = sources.iter().map(read).collect();
     let pages = files(&root, "md");
     assert!(pages.iter().any(|page| page.ends_with("docs/how-to/consumer.md")));
-    for page in &pages {
+    // `make tutorial` compiles and runs the tutorial from its pages.
+    for page in pages.iter().filter(|page| !page.starts_with(root.join("docs/tutorial"))) {
         for block in read(page).split("\n```rust").skip(1) {
             let (_, code) = block.split_once('\n').unwrap();
             let (code, _) = code.split_once("\n```").unwrap();
