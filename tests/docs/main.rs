@@ -40,6 +40,7 @@ mod producer;
 mod read_model;
 mod readme;
 mod reads;
+mod recipes;
 mod requests;
 mod routes;
 mod saga;

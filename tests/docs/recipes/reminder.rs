@@ -1,0 +1,145 @@
+//! docs/how-to/send-a-reminder.md
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::extract::{Path, State};
+use axum::response::Response;
+use axum::routing::post;
+use axum::{Json, Router};
+use jiff::Timestamp;
+use oncebox::prelude::*;
+use oncebox_testing::{Given, HttpRequest, ProviderResult, Run, Subscription, System};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+const DAY: Duration = Duration::from_hours(24);
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Appointment {
+    id: String,
+    starts_at: Timestamp,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ReminderDue {
+    id: String,
+    starts_at: Timestamp,
+}
+oncebox::event!(ReminderDue = "ReminderDue", aggregate "Appointment", id id);
+
+/// Creates or moves an appointment.
+async fn save(commit: Commit, State(table): State<Table>, Json(new): Json<Appointment>) -> Response {
+    let save = async |reads: Reads| {
+        let old: Option<Appointment> = reads.get_item(&table, &new.id).await?;
+        // Setting the timer again would repeat a reminder that was already sent.
+        if old.is_some_and(|old| old.starts_at == new.starts_at) {
+            return Ok((Transaction::new(), ()));
+        }
+        let due = ReminderDue { id: new.id.clone(), starts_at: new.starts_at };
+        let saved = Transaction::new().apply(table.put(&new));
+        Ok((saved.schedule("reminder", new.starts_at.checked_sub(DAY)?, due), ()))
+    };
+    commit.run(save).await
+}
+
+async fn cancel(commit: Commit, State(table): State<Table>, Path(id): Path<String>) -> Response {
+    let cancel = async |_| {
+        let deleted = Transaction::new().apply(table.item(&id).delete());
+        Ok((deleted.cancel::<ReminderDue>(&id, "reminder"), ()))
+    };
+    commit.run(cancel).await
+}
+
+async fn remind(due: Message<ReminderDue>) -> Result<Option<HttpCall>, HandlerError> {
+    // After an outage, the appointment can be over.
+    if due.starts_at <= due.now() {
+        return Ok(None);
+    }
+    Ok(Some(HttpCall::idempotent(Request::post("/reminders").json(&*due)?, DAY)))
+}
+
+fn api(env: &Env) -> impl Function {
+    let routes = Router::new()
+        .route("/appointments", post(save))
+        .route("/appointments/{id}/cancel", post(cancel));
+    env.router("appointments", routes.with_state(env.table("APPOINTMENTS_TABLE", ["id"])))
+}
+
+fn reminders(env: &Env) -> impl Function {
+    env.consumer("reminders", ()).http(env.provider("EMAIL")).on(remind)
+}
+
+const HOUR: Duration = Duration::from_hours(1);
+
+fn system() -> System {
+    let given = Given::new()
+        .strict()
+        .table("appointments", ["id"])
+        .setting("EMAIL_URL", "https://email.test");
+    given.system().function(reminders, Subscription::all())
+}
+
+/// The kit's clock starts at 2027-01-15 08:00.
+fn book(run: &mut Run, day_of_january: u8, key: &str) {
+    let appointment = json!({ "id": "a-1", "starts_at": format!("2027-01-{day_of_january}T08:00:00Z") });
+    assert_eq!(run.request(api, HttpRequest::post("/appointments", appointment).key(key)).status(), 200);
+}
+
+fn emails(run: &Run) -> usize {
+    let requests = run.provider("EMAIL").requests();
+    requests
+        .iter()
+        .map(|each| each.headers()["idempotency-key"].as_bytes())
+        .collect::<BTreeSet<_>>()
+        .len()
+}
+
+#[test]
+fn one_reminder_is_sent_also_after_a_lost_response_and_another_save() {
+    system().run(|run| {
+        run.provider("EMAIL").on_send(ProviderResult::ResponseLost);
+        book(run, 17, "first");
+        run.wait(DAY - HOUR);
+        assert_eq!(emails(run), 0);
+        run.wait(2 * HOUR);
+        book(run, 17, "second");
+        run.wait(2 * DAY);
+        assert_eq!(emails(run), 1);
+    });
+}
+
+#[test]
+fn a_reminder_that_is_overdue_moves_with_its_appointment() {
+    system().run(|run| {
+        book(run, 17, "first");
+        run.hold_back(DAY + HOUR);
+        book(run, 20, "second");
+        run.wait(2 * DAY);
+        assert_eq!(emails(run), 0);
+        run.wait(DAY);
+        assert_eq!(emails(run), 1);
+    });
+}
+
+#[test]
+fn a_cancel_stops_a_reminder_that_has_fired_with_its_commit() {
+    system().run(|run| {
+        run.wait(HOUR);
+        book(run, 16, "first");
+        let cancel = HttpRequest::post("/appointments/a-1/cancel", ()).key("second");
+        assert_eq!(run.request(api, cancel).status(), 200);
+        run.wait(DAY);
+        assert_eq!(emails(run), 0);
+    });
+}
+
+#[test]
+fn no_reminder_follows_its_appointment() {
+    system().run(|run| {
+        book(run, 17, "first");
+        run.hold_back(2 * DAY + HOUR);
+        run.settle();
+        assert_eq!(emails(run), 0);
+    });
+}
