@@ -43,8 +43,8 @@ mod assumed {
     /// Five long polls at a time, of 20 seconds each.
     pub(super) const EMPTY_POLLS_PER_SECOND: f64 = 5.0 / 20.0;
     pub(super) const REMEMBERED_MONTHS: f64 = 3.0;
-    /// Nine of the outbox, and seven of the consumer.
-    pub(super) const ALARMS: f64 = 16.0;
+    /// Nine of the outbox, and six of the consumer.
+    pub(super) const ALARMS: f64 = 15.0;
 }
 
 const IDLE_QUEUE: f64 = assumed::EMPTY_POLLS_PER_SECOND * MONTH_SECONDS * price::SQS_REQUEST;

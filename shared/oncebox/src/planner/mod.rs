@@ -76,7 +76,7 @@
 //! | How large can a group be, and what are its actions? | `group`, and `max_group` in `commit` |
 //! | What does the response mean for each member? | `explain` |
 //! | What does the response mean for the next transactions? | `response` |
-//! | How long does a process leave a busy item to others? | `dynamodb::pace` |
+//! | How long does a process leave a busy item to others? | `database::pace` |
 //!
 //! Apart from the random length of a pause, these are functions of their inputs and the time, as `tests` shows. They keep their
 //! state in `state`, `member`, `commit`, `lanes` and `losses`. Only `coordinator`, which carries out their orders, and `send`
