@@ -23,10 +23,12 @@ async fn sell(order: Message<OrderPlaced>, reads: Reads, stock: Table) -> Result
 
 #[test]
 fn the_last_tickets_are_sold_once() {
-    let sales = |env: &'static Env| env.consumer("sales", env.table("STOCK_TABLE", ["sku"])).on(sell);
+    let sales = |env: &'static Env| {
+        env.consumer("sales", env.table("STOCK_TABLE", ["sku"])).on(sell).ignore(["SoldOut"])
+    };
     let stock = serde_json::json!({ "sku": "ticket", "available": 2 });
     let given = oncebox_testing::Given::new().strict().table("stock", ["sku"]).put("stock", stock);
-    given.system().function(sales, ["OrderPlaced"]).run(|shop| {
+    given.system().function(sales, oncebox_testing::Subscription::all()).run(|shop| {
         for id in ["o-1", "o-2", "o-3", "o-4"] {
             shop.publish(&OrderPlaced { order_id: id.into(), account_id: "a-1".into(), amount_cents: 1 });
         }
@@ -57,10 +59,12 @@ fn with_a_checked_read_each_buyer_gets_another_ticket_number() {
         let effects = Effects::new().apply(stock.item("ticket").subtract("available", 1).leaving_at_least(0));
         Ok::<_, HandlerError>(effects.apply(stock.item(&order.order_id).set("number", number).or_create()))
     };
-    let sales = move |env: &'static Env| env.consumer("sales", env.table("STOCK_TABLE", ["sku"])).on(sell);
+    let sales = move |env: &'static Env| {
+        env.consumer("sales", env.table("STOCK_TABLE", ["sku"])).on(sell).ignore(["SoldOut"])
+    };
     let stock = serde_json::json!({ "sku": "ticket", "available": 3 });
     let given = oncebox_testing::Given::new().strict().table("stock", ["sku"]).put("stock", stock);
-    given.system().function(sales, ["OrderPlaced"]).run(|shop| {
+    given.system().function(sales, oncebox_testing::Subscription::all()).run(|shop| {
         for id in ["o-1", "o-2", "o-3", "o-4"] {
             shop.publish(&OrderPlaced { order_id: id.into(), account_id: "a-1".into(), amount_cents: 1 });
         }

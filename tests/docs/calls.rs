@@ -61,7 +61,7 @@ fn the_response_to_a_get_is_stored_once_with_a_new_id_and_an_expiry() {
     given
         .setting("RATES_URL", "https://rates.test")
         .system()
-        .function(quotes, ["OrderPlaced"])
+        .function(quotes, oncebox_testing::Subscription::all())
         .run(|shop| {
             shop.provider("RATES").on_send(Response::new(200, "7"));
             shop.publish(&OrderPlaced { order_id: "o-1".into(), account_id: "a-1".into(), amount_cents: 1 });

@@ -72,7 +72,10 @@ async fn take(event: Message<SeatsRequested>, tours: Table) -> Result<Effects, H
 }
 
 fn tours(env: &Env) -> impl Function {
-    env.consumer("tours", env.table("TOURS_TABLE", ["id"])).on(book).on(advance)
+    env.consumer("tours", env.table("TOURS_TABLE", ["id"]))
+        .on(book)
+        .on(advance)
+        .ignore(["SeatsRefused"])
 }
 
 /// `attributes` is `null` for a missing item.
@@ -86,7 +89,7 @@ fn given(mut attributes: Value) -> Given {
 }
 
 fn system(attributes: Value) -> System {
-    given(attributes).system().function(tours, ["SeatsRequested", "StatusChanged"])
+    given(attributes).system().function(tours, Subscription::all())
 }
 
 fn request(seats: u32) -> SqsMessage {

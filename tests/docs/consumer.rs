@@ -88,6 +88,7 @@ mod reading {
         env.consumer("inventory", env.table("STOCK_TABLE", ["sku"]))
             .outbox(env.outbox())
             .on(reserve)
+            .ignore(["SoldOut"])
     }
 }
 
@@ -146,7 +147,7 @@ mod state {
 
 mod tests {
     use oncebox::quarantine::Reason;
-    use oncebox_testing::Given;
+    use oncebox_testing::{Given, Subscription};
     use serde_json::json;
 
     use super::first::{OrderPlaced, OrderPlacedV2, sales_of_both_versions};
@@ -190,7 +191,7 @@ mod tests {
             .strict()
             .table("sales", ["sku"])
             .system()
-            .function(statistics, ["OrderPlaced"]);
+            .function(statistics, Subscription::all());
         system.run(|shop| {
             [2, 5, 1].into_iter().for_each(|quantity| shop.publish(&order("tea", quantity)));
             shop.settle();
@@ -216,7 +217,7 @@ mod tests {
             .strict()
             .table("stock", ["sku"])
             .put("stock", json!({ "sku": "tea", "available": 5 }));
-        given.system().function(inventory, ["OrderPlaced"]).run(|shop| {
+        given.system().function(inventory, Subscription::all()).run(|shop| {
             (0..4).for_each(|_| shop.publish(&order("tea", 2)));
             shop.settle();
             assert_eq!(shop.item("stock", "tea")["available"], 1);

@@ -56,7 +56,7 @@ pub fn digests(env: &Env) -> impl Function {
 mod tests {
     use std::collections::BTreeMap;
 
-    use oncebox_testing::{Given, Run, System};
+    use oncebox_testing::{Given, Run, Subscription, System};
 
     use super::*;
 
@@ -71,7 +71,7 @@ mod tests {
             .strict()
             .table("digests", ["user_id"])
             .setting("MAIL_URL", "https://mail.test");
-        given.system().function(digests, ["NoteAdded", "DigestDue", "DigestClosed"])
+        given.system().function(digests, Subscription::all())
     }
 
     #[test]

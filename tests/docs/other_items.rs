@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use axum::routing::post;
 use oncebox::prelude::*;
-use oncebox_testing::{Given, HttpRequest, Run, System};
+use oncebox_testing::{Given, HttpRequest, Run, Subscription, System};
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]
@@ -91,7 +91,7 @@ fn dunning(unchecked: &str) -> System {
     let row = serde_json::json!({ "id": "a-1" });
     let given = given.put("invoices", &row).put("accounts", &row).setting("UNCHECKED", unchecked);
     let wire = |env: &'static Env| env.consumer("dunning", side(env, "handler")).on(wait).on(suspend);
-    given.system().function(wire, ["InvoiceSent", "InvoiceDue"])
+    given.system().function(wire, Subscription::all())
 }
 
 fn a_paid_account_is_not_suspended(run: &mut Run) {

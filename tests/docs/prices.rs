@@ -1,4 +1,4 @@
-//! "The price of a check" of docs/how-to/consumer.md.
+//! "The price of a condition check" of docs/concurrency.md.
 
 use oncebox::prelude::*;
 use oncebox_testing::{Given, SqsMessage};

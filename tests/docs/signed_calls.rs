@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use oncebox::call::{CallError, ClientCall};
 use oncebox::prelude::*;
-use oncebox_testing::{Given, Run, System};
+use oncebox_testing::{Given, Run, Subscription, System};
 
 use crate::orders::OrderPlaced;
 
@@ -65,7 +65,7 @@ fn signing_in_the_closure(endpoints: &Shared, provider_name: fn(&str) -> &str) -
                 async { Ok(call) }
             })
     };
-    system().function(wire, ["OrderPlaced"])
+    system().function(wire, Subscription::all())
 }
 
 fn order(run: &mut Run, account: &str) {
@@ -87,7 +87,7 @@ fn the_signature_of_an_http_call_expires_during_an_outage() {
         Ok(HttpCall::idempotent(request, KEY_LIFETIME))
     }
     let wire = |env: &'static Env| env.consumer("hooks", ()).http(env.provider("HOOK")).on(sign);
-    system().function(wire, ["OrderPlaced"]).run(|run| {
+    system().function(wire, Subscription::all()).run(|run| {
         let endpoints = Shared::default();
         let (receiver, clock) = (endpoints.clone(), run.kit().database());
         run.provider("HOOK").always(move |request| {

@@ -3,7 +3,7 @@
 use oncebox::dynamodb::to_item;
 use oncebox::effect::Upsert;
 use oncebox::prelude::*;
-use oncebox_testing::{Given, SqsMessage};
+use oncebox_testing::{Given, SqsMessage, Subscription};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -35,7 +35,7 @@ fn changed(sequence: u64, name: Option<&str>) -> SqsMessage {
 
 #[test]
 fn a_tombstone_stays_in_every_order() {
-    given().system().function(view, ["UserChanged"]).run(|shop| {
+    given().system().function(view, Subscription::all()).run(|shop| {
         for (sequence, name) in [(1, Some("Ann")), (3, None), (2, Some("Anne"))] {
             shop.publish(changed(sequence, name));
         }

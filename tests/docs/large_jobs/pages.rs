@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use oncebox::prelude::*;
 use oncebox::quarantine::Reason;
-use oncebox_testing::{Given, Run, SqsMessage, System};
+use oncebox_testing::{Given, Run, SqsMessage, Subscription, System};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -51,7 +51,7 @@ fn team(size: usize) -> Given {
 }
 
 fn system(size: usize) -> System {
-    team(size).system().function(bonus, ["BonusDue"]).seeds([0])
+    team(size).system().function(bonus, Subscription::all()).seeds([0])
 }
 
 fn job(id: &str, page: u32) -> BonusDue {
@@ -123,7 +123,7 @@ fn only_live_members_change_even_after_a_page_of_tombstones() {
         .put("members", json!({"pk": "t-1", "sk": "MEMBER#b", "name": "", "points": null}))
         .put("members", json!({"pk": "t-1", "sk": "MEMBER#c", "name": "Cy", "points": 0.5}));
     let given = others.iter().fold(given, |given, row| given.put("members", row));
-    given.system().function(bonus, ["BonusDue"]).seeds([0]).run(|shop| {
+    given.system().function(bonus, Subscription::all()).seeds([0]).run(|shop| {
         shop.publish(&job("j-1", 1));
         assert_eq!(members_with(10, shop), 2);
         assert_eq!(shop.item("members", ("t-1", "MEMBER#c"))["points"], 10.5);

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use oncebox::prelude::*;
-use oncebox_testing::{Run, SqsMessage, System};
+use oncebox_testing::{Run, SqsMessage, Subscription, System};
 use serde::{Deserialize, Serialize};
 
 use super::bank::{Bank, Turn, given};
@@ -83,7 +83,7 @@ fn payments(env: &Env) -> impl Function {
 fn systems() -> [System; 2] {
     let system = || {
         let system = given().table("orders", ["order_id"]).system();
-        system.function(payments, ["OrderCancelled", "ChargeDue", "RefundDue"])
+        system.function(payments, Subscription::all())
     };
     [system(), system().seeds(oncebox_tests::case(vec![2], vec![0, 1, 2, 100])).crash_at_every_request()]
 }

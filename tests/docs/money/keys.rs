@@ -1,7 +1,7 @@
 //! The key must be where the provider looks for it.
 
 use oncebox::call::{CallError, ClientCall};
-use oncebox_testing::{Run, SqsMessage};
+use oncebox_testing::{Run, SqsMessage, Subscription};
 use serde_json::json;
 
 use super::bank::{Bank, Turn, given};
@@ -39,7 +39,7 @@ fn a_provider_with_its_own_header_captures_once_only_if_the_call_names_that_head
             .table("orders", ["order_id"])
             .put("orders", order("o-1"))
             .put("orders", order("o-2"));
-        let system = given.system().function(wire, ["OrderPlaced"]);
+        let system = given.system().function(wire, Subscription::all());
         system.seeds([0, 1, 2]).run(|run| {
             let bank = Bank::with([Turn::LosesAnswer], None).serve(run, "paypal-request-id");
             place_two(run);

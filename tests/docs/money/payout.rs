@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use oncebox::prelude::*;
-use oncebox_testing::{Run, SqsMessage, System};
+use oncebox_testing::{Run, SqsMessage, Subscription, System};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -73,7 +73,7 @@ fn systems() -> [System; 2] {
     let system = || {
         let given = given().table("accounts", ["account_id"]);
         let given = given.put("accounts", json!({"account_id": "a-1", "cents": 100}));
-        given.system().function(payouts, ["PayoutRequested", "PayoutDue"])
+        given.system().function(payouts, Subscription::all())
     };
     [system(), system().seeds(oncebox_tests::case(vec![2], vec![0, 1, 2, 100])).crash_at_every_request()]
 }
@@ -190,7 +190,7 @@ fn a_declined_payout_returns_what_was_sent_even_if_the_handler_would_now_send_le
     let given = given()
         .table("accounts", ["account_id"])
         .put("accounts", json!({"account_id": "a-1", "cents": 100}));
-    given.system().function(changing, ["PayoutRequested", "PayoutDue"]).seeds([0]).run(|run| {
+    given.system().function(changing, Subscription::all()).seeds([0]).run(|run| {
         set(100);
         let bank = Bank::with([Turn::LosesAnswer, Turn::LosesAnswer], DECLINED).serve(run, KEY);
         run.publish(request("first"));

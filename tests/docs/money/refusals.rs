@@ -42,7 +42,7 @@ fn only_the_refusal_that_the_provider_has_stored_counts_as_sold_out() {
         .table("orders", ["order_id"])
         .put("orders", serde_json::json!({ "order_id": "o-1" }))
         .system()
-        .function(wire, ["OrderPlaced"])
+        .function(wire, oncebox_testing::Subscription::all())
         .seeds([0, 1, 2]);
     for (refusal, status, bookings) in
         [(None, "booked", 1), (Some((409, r#"{"code": "sold_out"}"#)), "sold out", 0)]
