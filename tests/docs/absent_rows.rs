@@ -1,4 +1,4 @@
-//! What docs/guarantees.md says about a row that is absent from an unchecked list.
+//! What docs/failures-and-limits.md says about a row that is absent from an unchecked list.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

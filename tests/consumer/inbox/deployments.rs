@@ -1,4 +1,4 @@
-//! A copy of an event arrives after its handler or its item has changed. `docs/guarantees.md` and
+//! A copy of an event arrives after its handler or its item has changed. `docs/failures-and-limits.md` and
 //! `docs/how-to/effects.md` have the answers.
 
 use std::sync::Arc;
