@@ -47,7 +47,7 @@ fn the_consumer_is_short() {
 
 #[tokio::test]
 async fn the_consumer_starts_with_the_settings_of_the_page() {
-    let (_, sentence) = README.split_once("It needs the settings ").unwrap();
+    let (_, sentence) = README.split_once("It needs the environment variables ").unwrap();
     let (sentence, _) = sentence.split_once('.').unwrap();
     // `INBOX_TABLE` names the table `inbox`, and so on.
     let settings = sentence.split('`').skip(1).step_by(2).map(|name| (name, name.replace("_TABLE", "").to_lowercase()));

@@ -36,8 +36,8 @@
 //! ```
 //!
 //! * [`event!`] names the event's type, and the entity that the event is about.
-//! * [`run`] starts the function. [`Env`] gives it [tables](Env::table), [settings](Env::setting) and the
-//!   [AWS configuration](Env::aws). This one needs the settings `INBOX_TABLE`, `QUARANTINE_TABLE` and `STOCK_TABLE`.
+//! * [`run`] starts the function. [`Env`] gives it [tables](Env::table), [environment variables](Env::setting) and the
+//!   [AWS configuration](Env::aws). This one needs the environment variables `INBOX_TABLE`, `QUARANTINE_TABLE` and `STOCK_TABLE`.
 //! * [`Env::consumer`] takes the consumer's name and its state, and [`on`](consumer::Builder::on) adds a
 //!   [handler](consumer::Handler). The name is part of every inbox key, so never change it.
 //! * A handler receives a [`Message`] and returns [`Effects`]: writes to [`apply`](effect::Effects::apply), and events to
@@ -108,7 +108,7 @@
 //! ```
 //!
 //! A commit succeeds only if what your code has read is unchanged. Otherwise your code runs again. A read that no commit can
-//! check stops the commit, with an error that names the remedy. The checks of one item take turns, so read data that may be out of
+//! check blocks the commit, with an error that names the remedy. The checks of one item take turns, so read data that may be out of
 //! date, such as a price, through [`unchecked`](dynamodb::Table::unchecked).
 //!
 //! [`Table::list`] selects the items with one partition key as a [`List`](dynamodb::List). [`Reads::all`] reads all of them,
@@ -117,7 +117,7 @@
 //!
 //! # Act later
 //! [`Effects::schedule`] sets a timer that emits an event when it is [due](outbox::Due), and [`Effects::cancel`] deletes the
-//! timer. Both commit with your writes, and `Transaction` has them too. They need the setting `TIMERS_TABLE`.
+//! timer. Both commit with your writes, and `Transaction` has them too. They need the environment variable `TIMERS_TABLE`.
 //!
 //! A timer takes effect when a consumer commits its event. A cancel or a new due time that commits earlier wins.
 //!
@@ -151,7 +151,7 @@
 //! |---|---|
 //! | [`HandlerError::transient`], or any error with `?` | The message is retried, and quarantined after 48 hours by default. |
 //! | [`HandlerError::permanent`] | The message moves to [quarantine] at once, where an operator can redrive it. |
-//! | [`ApiError`], in a route | The request is refused, and nothing is written. |
+//! | [`ApiError`], in a route | The request is rejected, and nothing is written. |
 //!
 //! For `anyhow::Result` or your own error type, add the handler with [`try_on`](consumer::Builder::try_on), and mark errors as
 //! [`Permanent`](consumer::Permanent). A producer's commit fails with a [`CommitError`](outbox::CommitError). Error texts are

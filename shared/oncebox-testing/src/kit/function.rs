@@ -20,7 +20,7 @@ use crate::sdk::aws_config;
 impl Given {
     /// Wires the consumer under test with the function that its `main` passes to [`oncebox::run`].
     ///
-    /// Each table also has a setting: `.table("seat-maps", …)` sets `SEAT_MAPS_TABLE`, unless the test does.
+    /// Each table also has an environment variable: `.table("seat-maps", …)` sets `SEAT_MAPS_TABLE`, unless the test does.
     ///
     /// # Panics
     /// Panics if the function is no consumer, or if it would not start.

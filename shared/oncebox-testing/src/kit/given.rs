@@ -34,7 +34,7 @@ const SETTINGS: [(&str, &str); 9] = [
 ///
 /// It has the tables of a new [`MemoryStore`], the table `timers`, and these settings:
 ///
-/// | Setting | Value |
+/// | Variable | Value |
 /// |---|---|
 /// | `INBOX_TABLE`, `OUTBOX_TABLE`, `QUARANTINE_TABLE`, `PENDING_CALLS_TABLE` | `inbox`, `outbox`, `quarantine`, `pending-calls` |
 /// | `TIMERS_TABLE` | `timers` |
@@ -77,7 +77,7 @@ impl Given {
         Self { kit: Kit::new(|| MemoryStore::new().table(TIMERS, ["pk", "sk"]), settings, Mistakes::default()) }
     }
 
-    /// Adds or replaces a setting.
+    /// Adds or replaces an environment variable.
     pub fn setting(mut self, name: &str, value: impl Into<String>) -> Self {
         self.kit.settings.insert(name.to_owned(), value.into());
         self.kit.mistakes.read_setting(&self.kit.settings);
@@ -85,7 +85,7 @@ impl Given {
     }
 
     /// Fails the test at once if a function reports any mistake, even a warning. Other tests print a warning, and fail only for a
-    /// stop that they do not [expect](Kit::mistakes).
+    /// blocking mistake that they do not [expect](Kit::mistakes).
     ///
     /// If the code is right, allow the mistake with [`Env::allow_mistake`](oncebox::Env::allow_mistake).
     pub fn strict(mut self) -> Self {
@@ -155,7 +155,7 @@ impl Kit {
         self.database.clone()
     }
 
-    /// Returns the names of the mistakes that the code under test has reported so far, each once. Their stops then no longer fail
+    /// Returns the names of the mistakes that the code under test has reported so far, each once. These mistakes then no longer fail
     /// the test.
     #[must_use = "check that there are only the mistakes that you expect"]
     pub fn mistakes(&self) -> Vec<&'static str> {

@@ -154,7 +154,7 @@ impl<T> Scenario<T> {
         self
     }
 
-    /// Checks that the last delivery or call changed no table. The inbox row that only notes the refusal of a request does not count.
+    /// Checks that the last delivery or call changed no table. The inbox row that only notes the rejection of a request does not count.
     #[track_caller]
     pub fn then_nothing_written(self) -> Self {
         let tables = self.kit.memory().tables();

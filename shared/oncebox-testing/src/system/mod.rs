@@ -127,7 +127,7 @@ impl System {
     ///
     /// Panics with the seed and the history of the first run in which
     /// * `test` panics,
-    /// * a mistake stops a run that [`Run::mistakes`] has not returned to the test, or a [strict](Given::strict) test has any report,
+    /// * a mistake blocks a commit that [`Run::mistakes`] has not returned to the test, or a [strict](Given::strict) test has any report,
     /// * a message ends in quarantine that [`Run::quarantined`] has not returned to the test, or
     /// * the queues never become empty.
     #[track_caller]

@@ -188,10 +188,10 @@ impl Run {
         self.expected.clone()
     }
 
-    /// Returns the names of the mistakes that the functions have reported so far, each once. Their stops then no longer fail the
+    /// Returns the names of the mistakes that the functions have reported so far, each once. These mistakes then no longer fail the
     /// test.
     ///
-    /// [`settle`](Self::settle) and [`wait`](Self::wait) return before they retry a stopped message, and the test fails unless it then
+    /// [`settle`](Self::settle) and [`wait`](Self::wait) return before they retry a blocked message, and the test fails unless it then
     /// calls this method. That finishes their deliveries, so after `settle`, such a message has reached the end of its retry window.
     #[must_use = "check that there are only the mistakes that you expect"]
     pub fn mistakes(&mut self) -> Vec<&'static str> {

@@ -28,7 +28,7 @@ use crate::sdk::{http, timeouts};
 /// 50 idle seconds. The clients of oncebox abort an attempt after 5 s, unless the configuration has an `operation_attempt_timeout`.
 ///
 /// In a handler or the closure of a commit, these clients neither write to DynamoDB nor send to SQS, SNS or EventBridge. Such a request
-/// stops its run.
+/// blocks its commit.
 ///
 /// The SDK's behaviour version is `v2026_01_12`, so a newer SDK keeps the same retries and timeouts.
 pub async fn config() -> SdkConfig {

@@ -115,7 +115,7 @@ impl ClientCall {
 
     /// Sets the effects of the call's output (default: none), which are committed together with the inbox key.
     ///
-    /// A handler that reads and returns a call with `then` is stopped, because two events that read one balance would both pay it
+    /// A handler that reads and returns a call with `then` is blocked, because two events that read one balance would both pay it
     /// out. Let one handler change the item and emit an event, and build the call from that event alone. That is rule 3 of the
     /// manual's "Write a consumer".
     ///

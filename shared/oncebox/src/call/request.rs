@@ -173,7 +173,7 @@ impl Request {
         self
     }
 
-    /// Sets the body. A second body, also from [`json`](Self::json) or [`form`](Self::form), stops the call.
+    /// Sets the body. A second body, also from [`json`](Self::json) or [`form`](Self::form), blocks the call.
     pub fn body(self, body: impl Into<Vec<u8>>) -> Self {
         if !self.body.is_empty() {
             Mistake::CallSettingIgnored
@@ -196,7 +196,7 @@ impl Request {
     }
 
     /// Sets a form as the body, and the content type `application/x-www-form-urlencoded` unless the request has one.
-    /// `pairs` is a list of names and values, a map or a struct. The form is stored, so a name such as `api_secret` stops the call.
+    /// `pairs` is a list of names and values, a map or a struct. The form is stored, so a name such as `api_secret` blocks the call.
     ///
     /// # Errors
     /// Returns a permanent error if `pairs` has another shape, or a nested value.

@@ -66,7 +66,7 @@ pub enum Advice {
     /// Fix the cause of the error, and redrive the message.
     Redrive,
     /// The call has a response. Let the handler commit its effects and redrive the message, or discard it finally and
-    /// then correct the data. If the response is a refusal, resolve the call as [`Resolution::Refused`].
+    /// then correct the data. If the response is a rejection, resolve the call as [`Resolution::Refused`].
     RedriveOrDiscard,
     /// Discard the message, because it is a copy of a discarded event. If it has several events, remove this one by an edit.
     Discard,

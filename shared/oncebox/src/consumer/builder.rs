@@ -324,7 +324,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     }
 
     /// Sets an inbox table that has its own key and TTL names, such as the table of your data. If the
-    /// [settings](Self::config) name the same table, the attribute names of both apply.
+    /// [environment variables](Self::config) name the same table, the attribute names of both apply.
     pub fn inbox_in(mut self, table: InboxTable) -> Self {
         let inbox = &mut self.inner.processor.committer.inbox;
         *inbox = Some(match inbox.take() {
@@ -356,7 +356,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// * `oncebox trace` cannot show when an event was applied. It can only ask the consumer whether it was, which
     ///   needs a kept event and `dynamodb:GetItem` on your table.
     /// * `oncebox status` can show an error for 17 minutes after its event was applied.
-    /// * `oncebox quarantine discard --final` is refused, because it relies on the inbox row.
+    /// * `oncebox quarantine discard --final` is rejected, because it relies on the inbox row.
     /// * After a restore, the consumer gets every kept event that its items lack.
     ///
     /// Without inbox rows, the redo after a restore has these limits:

@@ -44,7 +44,7 @@ pub fn s3() -> Decoder {
 ///
 /// If it returns no event or an error, the next decoder gets the message, and after the last one it is quarantined. The
 /// function must return the same events for every copy of a message, and its errors must not contain payload. It also
-/// receives the pointers to S3 that extended clients send, which other decoders refuse.
+/// receives the pointers to S3 that extended clients send, which other decoders reject.
 ///
 /// # Examples
 /// ```

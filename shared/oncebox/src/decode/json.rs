@@ -98,7 +98,7 @@ pub fn json(source: impl Into<String>) -> Json {
 /// If a decoder with an `id` gets one of these events without that id, it logs a warning and uses these fields.
 ///
 /// A partner's source, such as `aws.partner/stripe.com/ed_1`, contains the id of one destination, through which alone a copy
-/// would be recognised. So a partner's events are stopped until you name their source, as in `.source(constant("stripe"))`.
+/// would be recognised. So a partner's events are blocked until you name their source, as in `.source(constant("stripe"))`.
 pub fn event_bridge() -> Json {
     let decoder = json("").source("/source").event_type("/detail-type").time("/time").data("/detail");
     Json { is_event_bridge: true, has_own_source: false, ..decoder }
@@ -148,7 +148,7 @@ impl Json {
 
     /// Sets where the version of the data's shape is. A message without it has version 1.
     ///
-    /// A message that has a later version in another place is stopped. A bare `version` among the data does not count, because it
+    /// A message that has a later version in another place is blocked. A bare `version` among the data does not count, because it
     /// looks like the version of an entity, so test the decoder with a message of version 2.
     pub fn schema_version(self, field: impl Into<Field>) -> Self {
         Self { schema_version: Some(field.into()), ..self }

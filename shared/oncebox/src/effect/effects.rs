@@ -78,7 +78,7 @@ impl Effects {
     }
 
     /// Adds an event, which inherits trace and correlation from the event that the handler received. The consumer
-    /// needs the settings `OUTBOX_TABLE` and `ROUTES`, and `dynamodb:PutItem` on the outbox.
+    /// needs the environment variables `OUTBOX_TABLE` and `ROUTES`, and `dynamodb:PutItem` on the outbox.
     pub fn emit(mut self, event: impl Into<Emit>) -> Self {
         self.outgoing.events.push(event.into());
         self

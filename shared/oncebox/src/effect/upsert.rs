@@ -19,7 +19,7 @@ use crate::telemetry::redacted_name;
 /// It saves a read, but a snapshot cannot repair its item: another event with the item's version is quarantined. The view in
 /// "Keep a read model" (`docs/how-to/read-model.md`) can be repaired.
 ///
-/// `None` is stored as `NULL`, which DynamoDB refuses in the key of an index. Give such a field `skip_serializing_if`, and
+/// `None` is stored as `NULL`, which DynamoDB rejects in the key of an index. Give such a field `skip_serializing_if`, and
 /// [`set_all`](Self::set_all) removes it.
 ///
 /// The item keeps the version in `version`, and who wrote it in `event_id`, `event_hash` and `event_consumer`. Other code

@@ -88,7 +88,7 @@ impl Env {
     /// `name` begins the key of every inbox row, so a renamed consumer applies redelivered events again. An event without a
     /// handler is retried, unless you [`ignore`](Builder::ignore) its type.
     ///
-    /// | Setting | Meaning |
+    /// | Variable | Meaning |
     /// |---|---|
     /// | `INBOX_TABLE`, `QUARANTINE_TABLE` | Required. |
     /// | `OUTBOX_TABLE`, `ROUTES` | Let handlers emit events. Their source is `EVENT_SOURCE`, or else `name`. |
@@ -148,13 +148,13 @@ impl Env {
         Table::new(name, keys)
     }
 
-    /// Reads a required setting of your own from the environment, as any type with `FromStr` and `Default`.
+    /// Reads a required environment variable of your own, as any type with `FromStr` and `Default`.
     #[must_use]
     pub fn setting<T: FromStr<Err: Display> + Default>(&self, name: &str) -> T {
         self.read(|settings| settings.parse(name)).unwrap_or_default()
     }
 
-    /// Reads a setting of your own, or returns `default` if it is not set. An invalid value is a mistake.
+    /// Reads an environment variable of your own, or returns `default` if it is not set. An invalid value is a mistake.
     #[must_use]
     pub fn setting_or<T: FromStr<Err: Display>>(&self, name: &str, default: T) -> T {
         self.read(|settings| settings.parse_or(name, default))
@@ -192,7 +192,7 @@ impl Env {
     }
 
     /// Lets this function go on after one [mistake](crate::telemetry), such as `"unchecked-read"`, in production and in tests.
-    /// Call it before the rest of the wiring. The setting `ALLOW_MISTAKES` does the same for a list of names.
+    /// Call it before the rest of the wiring. The environment variable `ALLOW_MISTAKES` does the same for a list of names.
     pub fn allow_mistake(&self, name: &str) {
         match Mistake::problem_of(name) {
             Some(problem) => self.report("allow_mistake", problem),
@@ -217,7 +217,7 @@ impl Env {
 
     /// Returns the configuration for your own SDK clients, as in `aws_sdk_s3::Client::new(env.aws())`.
     ///
-    /// A handler or closure that uses such a client to write to DynamoDB, or to send to SQS, SNS or EventBridge, is stopped.
+    /// A handler or closure that uses such a client to write to DynamoDB, or to send to SQS, SNS or EventBridge, is blocked.
     #[must_use]
     pub fn aws(&self) -> &SdkConfig {
         &self.parts.aws

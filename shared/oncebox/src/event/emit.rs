@@ -66,7 +66,7 @@ impl Emit {
 
     /// Sets the entity's version after this event, by which consumers order events.
     ///
-    /// Keep the version in the entity's row, and raise it in the transaction that emits the event.
+    /// Keep the version in the entity's row, and increment it in the transaction that emits the event.
     ///
     /// **An entity's numbers must never start again**, even if it is deleted and created again. Views would drop its new
     /// events as stale, and a consumer of a FIFO queue could apply the creation before the deletion. So keep the row of a

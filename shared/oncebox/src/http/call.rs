@@ -75,7 +75,7 @@ impl HttpCall {
     /// `then` runs only for 2xx and the statuses of [`accept_status`](Self::accept_status). After another status, such as
     /// 400, nothing is written.
     ///
-    /// A handler that reads and returns a call with `then` is stopped, because two events that read one balance would both pay it
+    /// A handler that reads and returns a call with `then` is blocked, because two events that read one balance would both pay it
     /// out. Let one handler change the item and emit an event, and build the request from that event alone. That is rule 3 of the
     /// manual's "Write a consumer".
     ///
@@ -83,7 +83,7 @@ impl HttpCall {
     /// read guards no write of `then`, so read the item again with the `Reads` that `then` gets.
     ///
     /// Write it as `async move |response, reads| …`. A clone of it can run again, so it must only return effects. An error retries or quarantines the event, but
-    /// the provider does not carry out the call again. If a refusal should lead to a new call, report it in
+    /// the provider does not carry out the call again. If a rejection should lead to a new call, report it in
     /// [`check_response`](Self::check_response) instead.
     pub fn then<F, Fut>(mut self, then: F) -> Self
     where
@@ -97,9 +97,9 @@ impl HttpCall {
     /// Passes responses with these statuses, such as 402 for a declined card, to [`then`](Self::then), which always
     /// receives 2xx.
     ///
-    /// An accepted status can also answer the retry of a call that was carried out. So for an idempotent call, accept only a refusal
+    /// An accepted status can also answer the retry of a call that was carried out. So for an idempotent call, accept only a rejection
     /// that the provider stores with the key. If the status has several meanings, as 409 often has, tell them apart by the body in
-    /// [`check_response`](Self::check_response). With [`OnUnknown::SendAgain`], a refusal does not show that the first request has failed.
+    /// [`check_response`](Self::check_response). With [`OnUnknown::SendAgain`], a rejection does not show that the first request has failed.
     pub fn accept_status(mut self, statuses: impl IntoIterator<Item = u16>) -> Self {
         self.plan.accepted.extend(statuses);
         self
@@ -112,7 +112,7 @@ impl HttpCall {
         self
     }
 
-    /// Reads the outcome from the body, for a provider that refuses with a status such as 200. `check` runs before
+    /// Reads the outcome from the body, for a provider that rejects with a status such as 200. `check` runs before
     /// [`then`](Self::then), and gets the same responses: 2xx, and those of [`accept_status`](Self::accept_status). To learn why
     /// the provider sent another status, use [`Provider::refusal_reason`](super::Provider::refusal_reason).
     ///
@@ -156,14 +156,14 @@ impl HttpCall {
     }
 
     /// Sets how many bytes of the response body are read (default: 64 KiB, at most 128 KiB). Code that reads a longer
-    /// body is stopped.
+    /// body is blocked.
     pub fn max_response_bytes(mut self, bytes: usize) -> Self {
         self.plan.max_response = bytes.min(MAX_RESPONSE);
         self
     }
 
     /// Sets the response headers that [`then`](Self::then) needs, at most 8 with 8 KiB in all. Code that reads
-    /// another header is stopped.
+    /// another header is blocked.
     pub fn keep_headers<N: Into<String>>(mut self, names: impl IntoIterator<Item = N>) -> Self {
         self.plan.keep_headers.extend(names.into_iter().map(|name| name.into().to_ascii_lowercase()));
         self

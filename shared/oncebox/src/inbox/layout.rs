@@ -20,7 +20,7 @@ use crate::store::{Layer, SentWrite};
 const PREFIX: &str = "oncebox_";
 const ATTRIBUTES: [&str; 5] = [PROCESSED_AT, EVENT_TYPE, CONTENT_HASH, RESPONSE, RESPONSE_HEAD];
 
-/// How inbox rows are stored in a table that has indexes (setting `INBOX_LAYOUT`).
+/// How inbox rows are stored in a table that has indexes (environment variable `INBOX_LAYOUT`).
 ///
 /// Each layout works beside the next one in this list, so a deployment or a rollback can take one step. Keep
 /// [`Both`](Self::Both) for one inbox window before you go back from [`Spread`](Self::Spread).

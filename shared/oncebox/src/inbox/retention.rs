@@ -22,7 +22,7 @@ pub(crate) const DEFAULT_WINDOW_DAYS: u16 = 90;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Retention {
     /// The inbox window: how long an inbox key is kept (`INBOX_WINDOW_DAYS`, default 90). A consumer keeps its keys for at
-    /// least 90 days, so that a shorter window can be raised safely.
+    /// least 90 days, so that a shorter window can be increased safely.
     pub inbox: u16,
     /// The queue's message retention (`QUEUE_RETENTION_DAYS`, default 14).
     pub queue: u16,

@@ -199,13 +199,13 @@ impl MistakeLog {
         Self::default()
     }
 
-    /// Returns whether the mistake with this name is only a warning, which raises no alarm.
+    /// Returns whether the mistake with this name is only a warning, which triggers no alarm.
     #[must_use]
     pub fn is_warning(name: &str) -> bool {
         Mistake::named(name).is_some_and(|mistake| mistake.severity() == Severity::Warning)
     }
 
-    /// Allows exactly these mistakes in all functions, as the setting `ALLOW_MISTAKES` does.
+    /// Allows exactly these mistakes in all functions, as the environment variable `ALLOW_MISTAKES` does.
     pub fn allow(&self, list: &str) {
         lock(&self.0).allowed = bits(list);
     }
@@ -228,7 +228,7 @@ impl MistakeLog {
         lock(&self.0).reports.clone()
     }
 
-    /// Returns the name of each mistake that has stopped a run, once.
+    /// Returns the name of each mistake that has blocked a commit, once.
     #[must_use]
     pub fn stops(&self) -> Vec<&'static str> {
         lock(&self.0).stops.clone()

@@ -138,7 +138,7 @@ struct UnconfirmedCommit {
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum CommitError {
-    /// The condition of one of your writes was false. Refuse the request.
+    /// The condition of one of your writes was false. Reject the request.
     #[error("nothing was written: the condition of business write {index} was false")]
     ConditionFailed {
         /// Position of the write in the transaction, from 0.
@@ -296,7 +296,7 @@ impl Outbox {
     /// Reads an item with strong consistency, and returns `None` if it does not exist. If a transaction depends on the
     /// item, read it in [`run`](Self::run) instead, which decides again if the item changes.
     ///
-    /// In a handler or the closure of a commit, this read is checked. Anywhere else, it stops every later commit of its request. A
+    /// In a handler or the closure of a commit, this read is checked. Anywhere else, it blocks every later commit of its request. A
     /// read through an [unchecked](Table::unchecked) table gets neither, and guards no write.
     ///
     /// # Errors
@@ -324,7 +324,7 @@ impl Outbox {
     /// Conflicts, throttling and lost responses are retried with one token, which DynamoDB recognises for ten minutes. If the
     /// process stalls for longer during a retry, only [`Transaction::idempotent`] keeps it from being applied twice.
     ///
-    /// A handler or the closure of a commit must return its writes instead, and is stopped if it calls this. In a router, the
+    /// A handler or the closure of a commit must return its writes instead, and is blocked if it calls this. In a router, the
     /// transaction must be idempotent or [safe to repeat](Transaction::safe_to_repeat).
     ///
     /// # Errors

@@ -93,7 +93,7 @@ impl Transaction {
     ///
     /// The event's aggregate, its type and `name` identify the timer. Scheduling the same timer again replaces its time and
     /// its event, like a [cancel](Self::cancel) even after it has fired. A transaction that gives one timer two times or two
-    /// events is stopped. Of a schedule and a cancel, the last one counts.
+    /// events is blocked. Of a schedule and a cancel, the last one counts.
     ///
     /// The event's `time` is the due time. It has no `sequence`, which would be outdated by then.
     pub fn schedule(mut self, name: impl Into<String>, due: impl Into<Due>, event: impl Into<Emit>) -> Self {
@@ -113,8 +113,8 @@ impl Transaction {
     /// [`CommitError::AlreadyCommitted`](super::CommitError::AlreadyCommitted), which has the first response. With a key of
     /// [`IdempotentRequest::once`], it succeeds instead. The outbox needs an [inbox table](super::Outbox::inbox).
     ///
-    /// This is for [`Outbox::commit`](super::Outbox::commit). A closure could refuse a repeat before it returns the key, so its
-    /// transaction is stopped. Pass the key to [`Outbox::run_idempotent`](super::Outbox::run_idempotent) instead.
+    /// This is for [`Outbox::commit`](super::Outbox::commit). A closure could reject a repeat before it returns the key, so its
+    /// transaction is blocked. Pass the key to [`Outbox::run_idempotent`](super::Outbox::run_idempotent) instead.
     pub fn idempotent(mut self, request: IdempotentRequest) -> Self {
         self.has_second_key |= self.request.replace(request).is_some();
         self

@@ -48,7 +48,7 @@ impl Request {
 
     /// Asks the consumer to write an inbox row for each unfinished event of the message, and to end their pending calls.
     ///
-    /// The consumer cannot recognise every edit, so the caller must refuse a message that an operator has edited.
+    /// The consumer cannot recognise every edit, so the caller must reject a message that an operator has edited.
     ///
     /// # Errors
     /// Returns the [`Refusal`] of an outbox row, and of a message that is not an event.

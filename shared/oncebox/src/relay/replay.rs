@@ -173,7 +173,7 @@ impl Replay {
     }
 
     /// Lets [`redrive`](Self::redrive) send a message as new, although it is [too old](RedriveError::TooOld). First remove the
-    /// events that were applied. The consumer still refuses an event whose own time is too old.
+    /// events that were applied. The consumer still rejects an event whose own time is too old.
     #[must_use]
     pub fn ignore_age(mut self) -> Self {
         self.ignores_age = true;

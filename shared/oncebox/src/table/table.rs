@@ -69,12 +69,12 @@ impl Table {
     ///
     /// By default, a commit checks each item that its code has read and does not write. If a field that the code has read has
     /// changed since, or the item was created or deleted, nothing is written, and the code runs again. A read that no commit can
-    /// check stops the commit, such as that of an index, or of a list without [`guarded_by`](Self::guarded_by).
+    /// check blocks the commit, such as that of an index, or of a list without [`guarded_by`](Self::guarded_by).
     ///
     /// A check needs `dynamodb:ConditionCheckItem`, is one of a transaction's 100 actions, and costs as much as a write. The checks
     /// of one item take turns, and can make other programs' writes of it fail with `TransactionConflictException`.
     ///
-    /// Reads through this handle get no check and no stop. An item that is read by its key or listed, and then written, is still
+    /// Reads through this handle get no condition check, and block no commit. An item that is read by its key or listed, and then written, is still
     /// guarded, except for a number that [`leaving_at_least`](Write::leaving_at_least) bounds.
     ///
     /// # Examples
@@ -118,7 +118,7 @@ impl Table {
         Write::new(&self.0, self.0.key(key).map(|key| (key, Operation::Update(Vec::new()))))
     }
 
-    /// Saves an item that the code has read into the same type, also if it was missing then. Any other put is stopped as
+    /// Saves an item that the code has read into the same type, also if it was missing then. Any other put is blocked as
     /// `unguarded-put`, except for one with [`if_absent`](Write::if_absent), which is an [`insert`](Self::insert).
     ///
     /// **Only what the code has changed is written**, at any depth. Fields that the type lacks stay, and unchanged values keep their
@@ -129,7 +129,7 @@ impl Table {
     /// A change counts if serialising shows it. So a change of a field that the type skips or masks is not written. A missing field
     /// gets its default, unless that is `None`.
     ///
-    /// The put is stopped if it changes a member of a list that has a stored field which the type lacks or hides, because that can be an
+    /// The put is blocked if it changes a member of a list that has a stored field which the type lacks or hides, because that can be an
     /// edit or a replacement. A [`Rest`](super::Rest) in the member's struct keeps the fields that it lacks.
     ///
     /// # Examples

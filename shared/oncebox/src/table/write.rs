@@ -21,7 +21,7 @@ use crate::store::schema::Schema;
 /// Times in UTC, such as a `Timestamp`, are compared as times, however many digits their fractions of a second have. A
 /// decimal type is ordered as a number, also if the item has it as a string. A `bool` also equals a stored 0 or 1.
 ///
-/// DynamoDB would order an enum, or a time with another offset, as text, so that stops the commit. [`if_ne`](Self::if_ne)
+/// DynamoDB would order an enum, or a time with another offset, as text, so that blocks the commit. [`if_ne`](Self::if_ne)
 /// compares a stored string as text, where `"9.5"` differs from `"9.50"`. To compare a stored string as a number, oncebox must
 /// learn its value first. If the handler has not read the item, that can take a second transaction.
 ///
@@ -93,7 +93,7 @@ impl Write {
     /// Sets an attribute. `None` is stored as `NULL`, which the key of an index cannot be, so [`remove`](Self::remove) such a key.
     ///
     /// A struct or a map replaces the whole attribute. If that would erase a nested field which the code has skipped when it read
-    /// the attribute, the commit is stopped.
+    /// the attribute, the commit is blocked.
     ///
     /// `name` is the stored name, and not a path such as `address.city`. For a nested change, change the struct, and
     /// [`put`](super::Table::put) it.

@@ -14,7 +14,7 @@ const URL_OF_REQWEST: &str = " for url (";
 
 /// Formats an error and its sources in one line, without payload.
 ///
-/// Parsers and AWS services can quote the input that they have refused. For `serde_json`, `serde_dynamo` and `reqwest`
+/// Parsers and AWS services can quote the input that they have rejected. For `serde_json`, `serde_dynamo` and `reqwest`
 /// errors (feature `http`), the result has only the error kind, the position and the HTTP status. The errors of every AWS SDK keep
 /// their code and request id, but their message only if it is known to hold no data, as for a denied permission.
 ///

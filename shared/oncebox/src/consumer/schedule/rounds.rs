@@ -67,7 +67,7 @@ pub(in crate::consumer) struct Rounds<'a> {
     pub new: Vec<&'a OrderedGroup<'a>>,
     /// Redeliveries that run at the same time.
     pub redelivered: Vec<&'a OrderedGroup<'a>>,
-    /// These may have stopped the process before, so they run one message at a time.
+    /// These may have crashed the process before, so they run one message at a time.
     pub alone: Vec<&'a OrderedGroup<'a>>,
     /// Whether `redelivered` has messages that would run alone if the process had time for that.
     pub has_suspects: bool,

@@ -25,7 +25,7 @@ use crate::sync::lock;
 /// It is an axum extractor, for a router of [`Env::router`](crate::Env::router) or
 /// [`Outbox::router`](crate::outbox::Outbox::router).
 ///
-/// Make it the route's first argument. If an earlier extractor refuses a repeated request, the client still gets the
+/// Make it the route's first argument. If an earlier extractor rejects a repeated request, the client still gets the
 /// first response, but that response bypasses your middleware. It answers a HEAD request with status 405, because axum
 /// passes those to GET routes.
 ///
@@ -177,7 +177,7 @@ impl Commit {
     }
 
     /// Sets what a repeated request must have in common with the first one, instead of its method, path, query and body.
-    /// A request that is refused before this call is then not recognised. Requests with different keys still both commit.
+    /// A request that is rejected before this call is then not recognised. Requests with different keys still both commit.
     ///
     /// Without this call, headers are ignored, and the other parts are compared like this:
     ///
@@ -216,7 +216,7 @@ impl Commit {
 
     /// Sets the answer to a failed commit, such as one with a false condition. `ApiError::from(error)` is the default.
     ///
-    /// If the request is in progress or stopped, or DynamoDB is unavailable or silent, the client must not take the answer as final. The
+    /// If the request is in progress or blocked, or DynamoDB is unavailable or silent, the client must not take the answer as final. The
     /// default then stays, unless your answer has status 429, a status from 500, or the header `Retry-After`. For a request
     /// that a restore has lost, it stays unless your answer has status 410. If the outcome of a request without a key is
     /// unknown, it stays unless your answer has a status from 500 and no `Retry-After`.

@@ -18,7 +18,7 @@ use crate::sync::lock;
 
 /// Who has sent a request, as the route's authorizer or [your own code](Self::set) has verified it.
 ///
-/// As an axum extractor, it refuses an anonymous request with status 401. `Option<Caller>` accepts one. An identity that
+/// As an axum extractor, it rejects an anonymous request with status 401. `Option<Caller>` accepts one. An identity that
 /// all users share is anonymous too: that of CloudFront, or of a Cognito identity pool at a function URL.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Caller")]
@@ -44,8 +44,8 @@ impl Caller {
     /// The new caller has no [claims](Self::claim), because those of the token could give it the privileges of another
     /// identity. Read the claims that you need before you call this.
     ///
-    /// Run your login before everything else that can refuse a request, and let it refuse with status 401 or 403. After any other
-    /// refusal, a repeated request gets its first response, if oncebox knows the user by then.
+    /// Run your login before everything else that can reject a request, and let it reject with status 401 or 403. After any other
+    /// rejection, a repeated request gets its first response, if oncebox knows the user by then.
     ///
     /// Without this call, a response belongs to the tokens and cookies of its request. A repeat with a refreshed token, or with
     /// the password of `Basic`, then gets status 409 and commits nothing.

@@ -110,7 +110,7 @@ fn failure_text() -> &'static str {
 }
 
 impl ApiError {
-    /// Refuses a request with a status from 400 to 599, and with a text for the client. Any other status becomes 500.
+    /// Rejects a request with a status from 400 to 599, and with a text for the client. Any other status becomes 500.
     #[must_use]
     pub fn new(status: u16, detail: impl Into<String>) -> Self {
         if !(400..600).contains(&status) {
@@ -119,7 +119,7 @@ impl ApiError {
         Self::of(status, Kind::Refused, detail)
     }
 
-    /// Refuses a request with a response of your own, such as your application's error type.
+    /// Rejects a request with a response of your own, such as your application's error type.
     #[must_use]
     pub fn response(response: impl axum::response::IntoResponse) -> Self {
         let response = response.into_response();

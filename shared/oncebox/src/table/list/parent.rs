@@ -28,10 +28,10 @@ impl Table {
     ///
     /// * A [list](Self::list) first reads the number. If the number changes before the commit, or the parent is created or deleted,
     ///   nothing is written, and your code runs again.
-    /// * A commit that writes a row through this handle must also raise the number, or create or delete the parent. Otherwise, it is
-    ///   stopped.
+    /// * A commit that writes a row through this handle must also increment the counter, or create or delete the parent. Otherwise, it is
+    ///   blocked.
     ///
-    /// All other writers of the rows must raise the number too, and nobody may restart it. So declare the table once for all your
+    /// All other writers of the rows must increment the counter too, and nobody may restart it. So declare the table once for all your
     /// functions. One that lists or writes rows needs `dynamodb:GetItem` on this table and on `parents`. One that lists also needs
     /// `dynamodb:ConditionCheckItem` on `parents`.
     ///
