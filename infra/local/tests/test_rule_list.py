@@ -1,11 +1,11 @@
-"""docs/rules.md lists exactly the lint rules and the doctor's checks that exist."""
+"""docs/lint-rules.md lists exactly the lint rules and the doctor's checks that exist."""
 
 import re
 import unittest
 
 from bootstrap import ROOT
 
-PAGE = (ROOT / "docs" / "rules.md").read_text()
+PAGE = (ROOT / "docs" / "lint-rules.md").read_text()
 
 
 def source(pattern):
