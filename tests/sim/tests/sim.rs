@@ -10,7 +10,11 @@ use oncebox_sim::{
 
 /// Plans that are small enough for every run of the tests.
 fn plans() -> impl Iterator<Item = Plan> {
-    (1..=8).map(|seed| Plan { accounts: 5, orders: 12, ..Plan::without_outages(seed) })
+    (1..=8).map(small_plan)
+}
+
+fn small_plan(seed: u64) -> Plan {
+    Plan { accounts: 5, orders: 12, ..Plan::without_outages(seed) }
 }
 
 /// The plans with these seeds, or all of them in `make check-whole`. The third has a restore.
@@ -150,7 +154,8 @@ fn the_mistake_of_every_mutant_is_found() {
             _ => &Problem::ALL,
         };
         let is_expected = |finding: &Finding| expected.contains(&finding.problem);
-        let is_caught = plans().any(|plan| run(&plan, Some(mutant)).findings.iter().any(is_expected));
+        // Few small plans have a copy that is minutes late, as some mutants need.
+        let is_caught = (1..=40).map(small_plan).any(|plan| run(&plan, Some(mutant)).findings.iter().any(is_expected));
         assert!(is_caught, "{}", mutant.name());
     }
 }
