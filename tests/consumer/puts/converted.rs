@@ -228,3 +228,72 @@ fn a_change_that_the_type_could_never_read_is_stopped() {
     wallet!(OneWay, cents);
     assert_eq!(run(&stored(json!({"id": "a", "old": 5})), deposit::<OneWay>), Err(ERASES));
 }
+
+/// Version 1 has the longitude first, and its newest step first.
+#[derive(Serialize, Deserialize)]
+#[serde(from = "StoredPlace")]
+struct Place {
+    id: String,
+    v: u8,
+    at: (i64, i64),
+    steps: Vec<String>,
+    tags: std::collections::HashSet<String>,
+}
+
+#[derive(Deserialize)]
+struct StoredPlace {
+    id: String,
+    v: u8,
+    at: (i64, i64),
+    steps: Vec<String>,
+    tags: std::collections::HashSet<String>,
+}
+
+impl From<StoredPlace> for Place {
+    fn from(StoredPlace { id, v, mut at, mut steps, tags }: StoredPlace) -> Self {
+        if v == 1 {
+            at = (at.1, at.0);
+            steps.reverse();
+        }
+        Self { id, v: 2, at, steps, tags }
+    }
+}
+
+#[test]
+fn a_conversion_that_only_changes_an_order_is_not_applied_to_the_new_value() {
+    #[derive(Serialize, Deserialize)]
+    struct Route {
+        id: String,
+        places: Vec<Place>,
+    }
+    let old = json!({"id": "a", "v": 1, "at": [13, 52], "steps": ["b", "a"], "tags": ["x", "y"], "other": 7});
+    let changes: [(fn(&mut Place), Value); 2] = [
+        (|place| place.at = (48, 11), json!([[48, 11], ["a", "b"]])),
+        (|place| place.steps.push("c".to_owned()), json!([[52, 13], ["a", "b", "c"]])),
+    ];
+    for (change, expected) in changes {
+        let seen = |stored: &Value| {
+            let place = Place::deserialize(stored).unwrap();
+            json!([place.at, place.steps])
+        };
+        let top = edited(&old, change);
+        assert_eq!((seen(&top), &top["other"]), (expected.clone(), &json!(7)));
+
+        let mut member = old.clone();
+        member.as_object_mut().unwrap().remove("other");
+        let route = edited(&json!({"id": "a", "places": [member]}), |route: &mut Route| change(&mut route.places[0]));
+        assert_eq!(seen(&route["places"][0]), expected);
+    }
+}
+
+/// Returns the item after a put that must not be stopped.
+fn edited<T: Serialize + DeserializeOwned + 'static>(before: &Value, change: impl Fn(&mut T)) -> Value {
+    let decide = async |reads: oncebox::effect::Reads| {
+        let mut item: T = reads.get_item(&items(), "a").await?.unwrap();
+        change(&mut item);
+        Ok::<_, oncebox::Error>((oncebox::outbox::Transaction::new().apply(items().put(&item)), ()))
+    };
+    let given = oncebox_testing::Given::new().table("items", ["id"]).put("items", before);
+    let scenario = given.producer(|kit| kit.outbox()).when_called(async |outbox| outbox.run(decide).await.unwrap());
+    scenario.kit().memory().value("items", "a").unwrap()
+}

@@ -13,6 +13,9 @@ use super::members::{Probe, content, is_same_content};
 use super::reading::{Reading, agrees};
 use super::unseen::{Found, Unseen};
 
+/// A `HashSet` of two members has the same order in so many readings less than once in a billion times.
+const ORDER_READINGS: usize = 32;
+
 /// The test for one put. All of its values are whole items.
 pub(super) struct ReadBack<'a> {
     stored: &'a AttributeValue,
@@ -26,6 +29,8 @@ pub(super) struct ReadBack<'a> {
 struct Replacement {
     item: AttributeValue,
     reading: Reading,
+    /// Further readings, which show whether the type keeps the order of a list.
+    again: [OnceCell<Option<AttributeValue>>; ORDER_READINGS],
 }
 
 pub(super) struct Repaired {
@@ -128,18 +133,59 @@ impl<'a> ReadBack<'a> {
 
     fn agrees_at(&self, back: &AttributeValue, path: &[Step<'_>], merged: &AttributeValue) -> bool {
         let (found, wanted) = (get(back, path), get(self.put, path));
-        is_same_content(found, wanted)
+        let has_content = is_same_content(found, wanted)
             || self.replacement(merged).is_some_and(|Replacement { reading, .. }| {
                 let [first, second] = reading.both().map(|reading| get(reading?, path));
                 agrees(found, [wanted, first, second])
+            });
+        has_content
+            && found.zip(wanted).is_none_or(|(found, wanted)| self.has_order(found, wanted, &mut path.to_vec(), merged))
+    }
+
+    /// Returns whether each list in `found` has the order of `wanted`, unless it is stored as a set, or a replacement would not have
+    /// that order either.
+    fn has_order<'p>(
+        &self,
+        found: &AttributeValue,
+        wanted: &'p AttributeValue,
+        path: &mut Path<'p>,
+        merged: &AttributeValue,
+    ) -> bool {
+        let parts = match (found, wanted) {
+            _ if found == wanted => return true,
+            (L(_), L(_)) if !is_in_order(found, wanted) && is_same_content(Some(found), Some(wanted)) => {
+                let is_set = get(merged, path).is_some_and(|stored| stored.is_ss() || stored.is_ns() || stored.is_bs());
+                return is_set || !self.keeps_order(wanted, path, merged);
+            }
+            (L(_), L(members)) => {
+                Vec::from_iter(members.iter().enumerate().map(|(at, member)| (Step::Member(at), member)))
+            }
+            (M(_), M(fields)) => fields.iter().map(|(name, value)| (Step::Field(name), value)).collect(),
+            _ => return true,
+        };
+        parts.into_iter().all(|(step, wanted)| {
+            path.push(step);
+            let has_order = get(found, &[step]).is_none_or(|found| self.has_order(found, wanted, path, merged));
+            path.pop();
+            has_order
+        })
+    }
+
+    /// Returns whether the type reads a list of the replacement in its order every time, as a `Vec` does and a `HashSet` does not.
+    fn keeps_order(&self, list: &AttributeValue, path: &[Step<'_>], merged: &AttributeValue) -> bool {
+        self.replacement(merged).is_some_and(|Replacement { item, again, .. }| {
+            again.iter().all(|reading| {
+                let reading = reading.get_or_init(|| (self.reread)(item.clone())).as_ref();
+                reading.and_then(|reading| get(reading, path)).is_some_and(|found| is_in_order(found, list))
             })
+        })
     }
 
     /// A type can need a field that it skips when it writes. The replacement then has that field of `merged`.
     fn replacement(&self, merged: &AttributeValue) -> Option<&Replacement> {
         let readable = |item: AttributeValue| {
-            let first = (self.reread)(item.clone())?;
-            Some(Replacement { reading: Reading::of(Some(first), (self.reread)(item.clone()))?, item })
+            let (first, again) = ((self.reread)(item.clone())?, [const { OnceCell::new() }; _]);
+            Some(Replacement { reading: Reading::of(Some(first), (self.reread)(item.clone()))?, item, again })
         };
         let unseen = LazyCell::new(|| self.unseen());
         let with_needed = || {
@@ -158,6 +204,12 @@ impl<'a> ReadBack<'a> {
     fn unseen(&self) -> Vec<Found> {
         Unseen::default().find(self.stored, self.read, self.reread)
     }
+}
+
+/// Returns whether two lists have the same content in each place.
+fn is_in_order(one: &AttributeValue, other: &AttributeValue) -> bool {
+    let (L(one), L(other)) = (one, other) else { return false };
+    one.iter().map(content).eq(other.iter().map(content))
 }
 
 /// Returns the places directly below `parents` in which the two items differ.

@@ -41,8 +41,8 @@ tokio::task_local! {
 /// It is read only from items, and written only into items. So a request cannot set these fields, and no response, event or `Debug`
 /// shows them. They do not count in comparisons either.
 ///
-/// Make it the last field of its struct, and use it beside no flattened enum. The struct of a whole item needs none, because a put
-/// keeps the other attributes.
+/// Make it the last field of its struct, and flatten no other field of that struct. The struct of a whole item needs none, because a
+/// put keeps the other attributes.
 ///
 /// # Examples
 /// ```
