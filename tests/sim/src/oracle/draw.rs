@@ -338,9 +338,18 @@ impl Draw {
             }
             _ => {
                 let shape = self.one_of(&[Shape::Map, Shape::Flat]);
-                // No guard covers a new attribute, so only handlers that take turns can decide by those.
-                let looks_at = vec![if self.is_alone() { Field::Members } else { Field::Owner }];
-                (Read { method, shape }, looks_at, [self.new_member(), self.new_member()])
+                let mut writes = [self.new_member(), self.new_member()];
+                // No guard covers a new attribute that its handler does not write, so only handlers that take turns can decide by
+                // those. The owner can be new too.
+                let looks_at = match &mut writes {
+                    _ if self.is_alone() => vec![Field::Members],
+                    [Write::Edit(then), Write::Edit(otherwise)] => {
+                        [then, otherwise].into_iter().for_each(|edits| edits.push((Field::Owner, Edit::Set)));
+                        vec![Field::Owner]
+                    }
+                    _ => Vec::new(),
+                };
+                (Read { method, shape }, looks_at, writes)
             }
         };
         let test = self.one_of(&[Test::Always, Test::Below(3), Test::Even]);
