@@ -76,7 +76,7 @@ pub(crate) async fn a_table_with_a_parent_is_listed_and_written(store: &TestStor
     // More rows than one `TransactGetItems` gets, and then fewer.
     let add = |names: Range<usize>| {
         let rows = names.map(|name| rows.insert(json!({"pk": "a", "sk": name.to_string()})));
-        rows.fold(Transaction::new().apply(parents.item("a").add("changes", 1)), Transaction::apply)
+        rows.fold(Transaction::new().apply(parents.item("a").add("changes", 1).or_create()), Transaction::apply)
     };
     for (before, more) in [(0, 12), (12, 1), (13, 1)] {
         let decide = async |reads: Reads| {

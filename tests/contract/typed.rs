@@ -151,14 +151,17 @@ fn random_write(rng: &mut Rng, schema: usize) -> (Write, TransactWriteItem, Item
             let (plain, stored) = any_value(rng);
             fields.insert("status".to_owned(), plain);
             whole.insert("status".to_owned(), stored);
-            case.typed = if kind == 0 { table.put(&fields) } else { table.insert(&fields) };
+            case.typed = if kind == 0 { table.replace(&fields) } else { table.insert(&fields) };
             if kind == 1 {
                 let alias = case.name(keys[0].0);
                 case.conditions.push(format!("attribute_not_exists({alias})"));
             }
         }
         2 => case.with(Write::delete),
-        _ => case.edit(rng),
+        _ => {
+            case.with(Write::or_create);
+            case.edit(rng);
+        }
     }
     let is_check = kind > 2 && case.updates.iter().all(Vec::is_empty);
     for _ in 0..rng.usize(..3).saturating_sub(rng.usize(..2)).max(usize::from(is_check)) {
@@ -266,7 +269,7 @@ async fn typed_writes_give_the_same_items_as_hand_written_expressions() {
 async fn check_comparisons(database: &Database, stored: AttributeValue, value: impl Serialize, order: Ordering) {
     let (table, key) = (Table::new(table_name("typed", 0), ["name"]), item([("name", text("a"))]));
     let commit = async |write| run(database, Transaction::new().apply(write), table.name(), &key).await.0;
-    assert!(commit(table.item("a").set("at", stored.clone())).await);
+    assert!(commit(table.item("a").set("at", stored.clone()).or_create()).await);
     for (operator, write, expected) in [
         ("=", table.item("a").if_eq("at", &value), order.is_eq()),
         ("<>", table.item("a").if_ne("at", &value), order.is_ne()),

@@ -49,7 +49,7 @@ fn a_consumer_retries_its_write_and_names_both_keys() {
         (ledger(), misnamed().item(SECRET).if_exists(), MISNAMED),
         (
             ledger(),
-            misnamed().put(json!({ "customerId": SECRET })),
+            misnamed().replace(json!({ "customerId": SECRET })),
             r#"an item with ["customerId"], but table "ledger""#,
         ),
         (

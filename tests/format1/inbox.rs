@@ -185,7 +185,7 @@ async fn an_upserted_item_recognises_its_event_and_accepts_the_next_version() {
 #[tokio::test(start_paused = true)]
 async fn additions_to_one_item_keep_their_rows_of_format_1() {
     async fn count(_: Message<Paid>) -> Result<Effects, HandlerError> {
-        Ok(Effects::new().apply(Table::new("ledger", ["account"]).item("all").add("events", 1)))
+        Ok(Effects::new().apply(Table::new("ledger", ["account"]).item("all").add("events", 1).or_create()))
     }
     for inbox in inboxes() {
         let system = System::in_memory().await;

@@ -6,10 +6,11 @@ use oncebox::consumer::{Builder, Consumer};
 use oncebox::dynamodb::{Database, DynamoStore};
 use oncebox::http::Provider;
 use oncebox::time::Deadline;
-use oncebox_testing::{ScriptedTransport, SqsBatch, text};
+use oncebox_testing::{ScriptedTransport, SqsBatch, item, text};
 use oncebox_tests::Stack;
 use serde_json::json;
 
+use crate::support::rows::put;
 use crate::support::tool::{Run, Tool};
 
 include!("../../../../tests/docs/first_call_sample.rs");
@@ -54,6 +55,7 @@ pub(crate) async fn the_printed_choice_books_a_pending_payment_without_a_second_
     tool: &Tool<'_>,
 ) {
     for (order, status, body) in [("pending", 200, r#"{"status": "pending"}"#), ("empty", 202, "")] {
+        put(stack, "orders", item([("order_id", text(order))])).await;
         let bank = ScriptedTransport::default();
         bank.always(move |_| Response::new(status, body));
         assert_eq!(deliver(stack, &bank, order).await, "permanent");
