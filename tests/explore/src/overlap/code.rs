@@ -207,7 +207,7 @@ impl Scenario {
         let read = async |reads: &Reads| {
             Ok::<_, HandlerError>(reads.get_item(&carts, CART).await?.unwrap_or_else(|| Cart::new(CART, 0)))
         };
-        let add = || Effects::new().apply(carts.item(CART).add("count", 1));
+        let add = || Effects::new().apply(carts.item(CART).add("count", 1).or_create());
         let add_and_note = |cart: Cart| add().apply(carts.replace(Cart::new(event.id(), cart.count)));
         Ok(match self.handler {
             Handler::PutBesideMark { .. } if event.id() == EVENTS[1] => {
