@@ -15,6 +15,7 @@
 //! Given::new()
 //!     .strict()
 //!     .table("accounts", ["id"])
+//!     .put("accounts", json!({ "id": "a-1" }))
 //!     .function(|env| env.consumer("booking", env.table("ACCOUNTS_TABLE", ["id"])).on(credit))
 //!     .when(&Paid { account: "a-1".into(), cents: 20 })
 //!     .then_applied()

@@ -24,7 +24,7 @@ use crate::invocation;
 ///
 /// // The order is written, but the response is lost. The outbox sends the same transaction again.
 /// test.kit().store().on(Operation::Transact, Fault::ResponseLost);
-/// let place = Transaction::new().apply(orders.item("o-1").set("status", "placed"));
+/// let place = Transaction::new().apply(orders.item("o-1").set("status", "placed").or_create());
 /// let test = test.when_called(async |outbox| outbox.commit(place).await);
 /// assert_eq!((test.kit().store().calls().len(), test.kit().memory().items("orders").len()), (2, 1));
 /// ```

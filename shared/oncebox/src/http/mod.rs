@@ -32,7 +32,7 @@
 //!             _ => return Err(HandlerError::permanent("the capture has no known final result")),
 //!         },
 //!     };
-//!     Ok(Effects::new().apply(payments.item(&event.order_id).set("state", state)))
+//!     Ok(Effects::new().apply(payments.item(&event.order_id).set("state", state).or_create()))
 //! }
 //!
 //! pub fn payment(env: &Env) -> impl Function {
