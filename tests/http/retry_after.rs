@@ -58,9 +58,16 @@ fn it_ends_with_the_retry_window() {
 
 #[test]
 fn a_pause_of_the_consumer_does_not_end_it() {
-    let waits = async |_: Message<Paid>| Err::<Effects, _>(later(HOUR));
-    let scenario = Given::new().function(|env| env.consumer("shop", ()).on(waits)).when(&paid());
-    scenario.wait(Duration::from_hours(72)).retried().then_transient("the shop is closed");
+    let wire = |env: &'static Env| env.consumer("shop", ()).on(async |_: Message<Paid>| Err::<Effects, _>(later(HOUR)));
+    Given::new().system().function(wire, Subscription::all()).seeds([0]).run(|run| {
+        run.publish(&paid());
+        run.wait(Duration::ZERO);
+        run.hold_back(Duration::from_hours(72));
+        run.wait(Duration::from_hours(2));
+        assert!(run.quarantined().is_empty());
+        run.wait(Duration::from_hours(48));
+        assert_eq!(run.quarantined()[0].reason, Reason::Exhausted);
+    });
 }
 
 #[test]

@@ -49,7 +49,7 @@ fn bank(accounts: usize, has_checks: bool) -> System {
                 for id in (1..=accounts).map(|account| account.to_string()) {
                     sum += amount(&reads, &summed, &id).await?;
                 }
-                Effects::new().apply(amounts.item("sum").set("amount", sum))
+                Effects::new().apply(amounts.item("sum").set("amount", sum).or_create())
             }
         })
     };
