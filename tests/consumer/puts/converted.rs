@@ -267,7 +267,8 @@ fn a_conversion_that_only_changes_an_order_is_not_applied_to_the_new_value() {
         places: Vec<Place>,
     }
     let old = json!({"id": "a", "v": 1, "at": [13, 52], "steps": ["b", "a"], "tags": ["x", "y"], "other": 7});
-    let changes: [(fn(&mut Place), Value); 2] = [
+    type Change = fn(&mut Place);
+    let changes: [(Change, Value); 2] = [
         (|place| place.at = (48, 11), json!([[48, 11], ["a", "b"]])),
         (|place| place.steps.push("c".to_owned()), json!([[52, 13], ["a", "b", "c"]])),
     ];
