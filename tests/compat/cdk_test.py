@@ -24,7 +24,8 @@ class Cdk(Updates):
         shutil.copy(example / CDK / "tsconfig.json", folder)
         (folder / "node_modules").symlink_to(ROOT / CDK / "node_modules")
         run(folder / "node_modules/.bin/tsc", "--project", folder)
-        run("node", folder / "dist/example/app.js", CDK_OUTDIR=str(folder / "cdk.out"))
+        context = json.dumps({"alarmTopicArn": "none"})
+        run("node", folder / "dist/example/app.js", CDK_OUTDIR=str(folder / "cdk.out"), CDK_CONTEXT_JSON=context)
 
         file = folder / "cdk.out/oncebox.template.json"
         body = json.loads(file.read_text())

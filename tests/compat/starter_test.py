@@ -57,8 +57,8 @@ class Starter(unittest.TestCase):
             self.client = pool.submit(self.place_orders, stop := threading.Event())
             try:
                 self.wait_for_orders()
-                # The permissions come before the code.
-                deployments = [(stepped, release, old), (stepped, ROOT, new), (release, release, old), (stepped, ROOT, new)]
+                # The code comes before the templates, which switch on the new format.
+                deployments = [(release, release, new), (stepped, ROOT, new), (release, release, old), (stepped, ROOT, new)]
                 for deployment in deployments:
                     self.apply(stack.update, *deployment)
                     # Each version gets every request and every event so far once more.
