@@ -245,7 +245,7 @@ impl IdempotentRequest {
         Self { origin, ..Self::of_name(api, format!("{OWN_KEYS}#{}#{key}", escape_hash_sign(client)), hashes) }
     }
 
-    /// Returns the key of its row, unless a client has chosen that.
+    /// Returns the key of its inbox row if the code has chosen the key, and `None` for an `Idempotency-Key` of a client.
     pub(crate) fn own_key(&self) -> Option<&str> {
         (self.origin != KeyOrigin::Client).then_some(&self.pk)
     }

@@ -42,7 +42,7 @@ pub(super) fn with_event_ids(key: IdempotentRequest, event_ids: &[String]) -> Id
     key.stored(StoredResponse { body, head: None }, None).always_store_response()
 }
 
-/// The first commit has stored no ids if it was made by `run_idempotent`.
+/// Returns the ids that the first commit has stored. There are none if `run_idempotent` has stored its own response with this key.
 pub(super) fn event_ids(first: &StoredResponse) -> Vec<String> {
     serde_json::from_str(&first.body).unwrap_or_default()
 }

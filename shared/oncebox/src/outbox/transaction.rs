@@ -26,7 +26,7 @@ pub struct Transaction {
     /// The commit reports that, because a transaction can be built outside of any request.
     pub(super) has_second_key: bool,
     pub(super) is_safe_to_repeat: bool,
-    /// Whether the ids of its events are the response of its key.
+    /// Whether the inbox row stores the ids of the emitted events, so that a repeat with `IdempotentRequest::once` can return them.
     pub(super) stores_result: bool,
 }
 

@@ -44,8 +44,10 @@ impl RetryLimits {
             || (!advances && was_retried_for(self.window, entry, now))
     }
 
-    /// Returns the same for a message whose handler asks for `delay`, which has had fewer deliveries. Too few for that delay mean
-    /// that the consumer was paused.
+    /// Returns whether the retry window has ended for a message whose handler asks for `delay` after each delivery.
+    ///
+    /// Long delays never reach the number of deliveries that `is_exhausted` demands. So the delays themselves must fill three quarters
+    /// of the window. If they fill less, the time has passed while the consumer was paused.
     pub(in crate::consumer) fn has_waited_enough(
         self,
         entry: &BatchEntry<'_>,

@@ -160,7 +160,7 @@ impl Commit {
     /// So unless an authorizer or [`caller`](Self::caller) has named one person, a repeat gets only the status of the first response.
     pub fn key(self, id: impl Display) -> Self {
         *lock(&self.exchange.own_key) = Some((id.to_string(), self.uri.path().to_owned()));
-        // A task that the route has spawned already gets the advice for a request with a key.
+        // Errors now tell the client to send the request again. A spawned task has no such flag, and its errors always say that.
         _ = USES_KEY.try_with(|uses_key| uses_key.set(true));
         self
     }

@@ -35,7 +35,7 @@ const MAX_BODY: usize = 6 * 1024 * 1024;
 /// How long a request can have waited for its function. An older event is a saved one, which somebody sends again.
 const MAX_WAIT: SignedDuration = SignedDuration::from_mins(15);
 
-/// Providers let a person send a webhook again weeks later.
+/// How long the inbox keeps a key of `Commit::key`. Providers let a person send a webhook again weeks later.
 const OWN_KEY_WINDOW: Duration = Duration::from_hours(90 * 24);
 
 const ONLY_READS: &str = "the route takes Commit, but env.read_only_router cannot commit; take Reads instead, or use \
@@ -155,7 +155,8 @@ impl Exchange {
         self.key.is_some() || lock(&self.own_key).is_some()
     }
 
-    /// Returns whether a repeat can come from somebody else, although no credentials are compared.
+    /// Returns whether a repeat gets only the first status. With `Commit::key`, no credentials are compared, so among people who share
+    /// one identity, the stored body could reach somebody else.
     pub(super) fn replays_only_status(&self) -> bool {
         lock(&self.own_key).is_some() && lock(&self.sender).can_be_shared()
     }
