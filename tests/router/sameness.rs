@@ -282,14 +282,7 @@ fn released_hashes() -> [(HttpRequest, &'static str); 4] {
 }
 
 #[test]
-fn the_previous_release_finds_its_hash_in_a_new_row() {
-    for (request, hash) in released_hashes() {
-        router().when_requested(request).then_has("inbox", "shop#anonymous#k", json!({ "content_hash": hash }));
-    }
-}
-
-#[test]
-fn a_row_of_the_previous_release_answers_its_repeat() {
+fn a_row_of_format_5_answers_its_repeat() {
     for (request, hash) in released_hashes() {
         let api = router();
         let row = json!({

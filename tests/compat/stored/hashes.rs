@@ -85,6 +85,6 @@ fn the_hashes_of_requests_are_those_of_version_0_2() {
         hashes.fold(0, u64::wrapping_add)
     };
     assert_eq!(rows.len(), requests.len());
-    let released = [6_092_085_216_581_011_124, 15_456_814_203_146_933_660, 13_390_093_109_595_238_951];
-    assert_eq!(["content_hash", "oncebox_request_hash", "oncebox_credentials"].map(sum), released);
+    let released = [15_456_814_203_146_933_660, 13_390_093_109_595_238_951];
+    assert_eq!(["oncebox_request_hash", "oncebox_credentials"].map(sum), released);
 }

@@ -133,7 +133,7 @@ fn add(canonical: &mut Vec<u8>, text: &str) {
 
 /// Splits valid JSON after its first bracket, string, number or literal.
 #[inline]
-pub(crate) fn next_token(json: &str) -> Option<(&str, &str)> {
+pub(super) fn next_token(json: &str) -> Option<(&str, &str)> {
     let json =
         json.get(json.bytes().position(|byte| !matches!(byte, b' ' | b'\n' | b'\r' | b'\t' | b',' | b':'))?..)?;
     let length = match json.bytes().next()? {

@@ -6,42 +6,42 @@
 use std::cmp::Ordering;
 
 /// Ends a key. UTF-8 does not have this byte.
-pub(crate) const END: u8 = 0xFF;
+pub(super) const END: u8 = 0xFF;
 
 /// What a reader has written so far.
-pub(crate) struct Members {
-    pub(crate) bytes: Vec<u8>,
+pub(super) struct Members {
+    pub(super) bytes: Vec<u8>,
     /// Where each member of the open objects begins. A member can have only five bytes of JSON, so a `usize` would be too large.
     starts: Vec<u32>,
 }
 
 /// An object whose end was not read yet, as the number of members before it.
 #[derive(Clone, Copy)]
-pub(crate) struct OpenObject(u32);
+pub(super) struct OpenObject(u32);
 
 impl Members {
-    pub(crate) fn for_json(json: &str) -> Self {
+    pub(super) fn for_json(json: &str) -> Self {
         Self { bytes: Vec::with_capacity(json.len() + 64), starts: Vec::new() }
     }
 
-    pub(crate) fn open(&self) -> OpenObject {
+    pub(super) fn open(&self) -> OpenObject {
         OpenObject(narrow(self.starts.len()))
     }
 
     /// Begins a member of the innermost object. The bytes that follow are its value.
-    pub(crate) fn add_key(&mut self, key: &str) {
+    pub(super) fn add_key(&mut self, key: &str) {
         self.starts.push(narrow(self.bytes.len()));
         self.bytes.extend_from_slice(key.as_bytes());
         self.bytes.push(END);
     }
 
     /// Returns how many bytes the members of the innermost object have.
-    pub(crate) fn size(&self, object: OpenObject) -> usize {
+    pub(super) fn size(&self, object: OpenObject) -> usize {
         self.bytes.len() - self.start(object.0)
     }
 
     /// Returns each member of the innermost object as its key, [`END`] and its value. Equal keys keep their order.
-    pub(crate) fn sorted(&self, object: OpenObject) -> impl Iterator<Item = &[u8]> {
+    pub(super) fn sorted(&self, object: OpenObject) -> impl Iterator<Item = &[u8]> {
         let member = |index: u32| self.bytes.get(self.start(index)..self.start(index + 1)).unwrap_or_default();
         let mut order = Vec::from_iter(object.0..narrow(self.starts.len()));
         order.sort_unstable_by(|one, other| compare_keys(member(*one), member(*other)).then(one.cmp(other)));
@@ -49,7 +49,7 @@ impl Members {
     }
 
     /// Removes the members of the innermost object.
-    pub(crate) fn close(&mut self, object: OpenObject) {
+    pub(super) fn close(&mut self, object: OpenObject) {
         self.bytes.truncate(self.start(object.0));
         self.starts.truncate(object.0 as usize);
     }
@@ -60,7 +60,7 @@ impl Members {
 }
 
 /// Compares the keys of two members. It stops at their first difference, so one long key does not slow down a sort.
-pub(crate) fn compare_keys(one: &[u8], other: &[u8]) -> Ordering {
+fn compare_keys(one: &[u8], other: &[u8]) -> Ordering {
     let last = one.iter().zip(other).find(|(one, other)| one != other || **one == END);
     // The addition puts the end of a key before every other byte.
     last.map_or(Ordering::Equal, |(one, other)| one.wrapping_add(1).cmp(&other.wrapping_add(1)))

@@ -31,7 +31,7 @@ pub(crate) mod extensions;
 pub(crate) mod identity;
 pub(crate) mod inspect;
 pub(crate) mod lenient;
-pub(crate) mod members;
+mod members;
 mod message;
 #[cfg(any(feature = "consumer", feature = "relay"))]
 pub(crate) mod order;
@@ -47,7 +47,6 @@ pub use attributes::{MessageAttribute, MessageAttributes};
 #[cfg(feature = "aws")]
 pub(crate) use content::json_hash;
 #[cfg(feature = "router")]
-pub(crate) use content::next_token;
 pub use define::Event;
 pub use emit::Emit;
 pub use envelope::{Cause, Envelope, Malformed};

@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem};
@@ -177,9 +178,9 @@ impl Storage {
 /// What two requests with the same key must have in common.
 #[derive(Clone)]
 pub(crate) struct RequestHashes {
-    pub(crate) content: String,
-    /// Decides instead of `content`, if the stored row has one too.
-    pub(crate) exact: Option<String>,
+    pub(crate) stored: String,
+    /// Computes the hash that such a request had before format 6. Only a router has changed its hash.
+    pub(crate) up_to_format_5: Option<Arc<dyn Fn() -> String + Send + Sync>>,
 }
 
 /// What a repeat must prove to get the stored response.
@@ -226,7 +227,7 @@ impl IdempotentRequest {
     /// have in common: method, path and query if they vary, and the body, preferably parsed and in a canonical form.
     /// Leave passwords out of it, because the inbox stores its hash.
     pub fn new(api: &str, client: &str, key: &IdempotencyKey, body: &str) -> Self {
-        Self::of_hashes(api, client, key, RequestHashes { content: sha256_hex(body), exact: None })
+        Self::of_hashes(api, client, key, RequestHashes { stored: sha256_hex(body), up_to_format_5: None })
     }
 
     /// Returns a key that your code has chosen for one commit, such as the month of a scheduled job. `api` is the template's
@@ -241,7 +242,7 @@ impl IdempotentRequest {
     /// `content` is what two requests with this key must have in common.
     pub(crate) fn of_own_key(api: &str, client: &str, key: &str, content: &str) -> Self {
         let origin = if key.trim().is_empty() { KeyOrigin::Missing } else { KeyOrigin::Code };
-        let hashes = RequestHashes { content: sha256_hex(content), exact: None };
+        let hashes = RequestHashes { stored: sha256_hex(content), up_to_format_5: None };
         Self { origin, ..Self::of_name(api, format!("{OWN_KEYS}#{}#{key}", escape_hash_sign(client)), hashes) }
     }
 
@@ -335,7 +336,7 @@ impl IdempotentRequest {
 
         // A router has already replaced its response.
         let is_withheld = head.is_none() && self.storage.withholds(self.suspect.is_some());
-        let mut put = self.row(table, now, self.window, &self.hashes.content, if is_withheld { "" } else { body })?;
+        let mut put = self.row(table, now, self.window, &self.hashes.stored, if is_withheld { "" } else { body })?;
         let (credentials, narrow) = match &self.credentials {
             _ if is_withheld => (Some(NOT_STORED), None),
             Some(Credentials::Tokens { all, narrow }) => {
@@ -346,7 +347,7 @@ impl IdempotentRequest {
         };
         let optional = [
             (row::RESPONSE_HEAD, head.as_deref()),
-            (row::REQUEST_HASH, self.hashes.exact.as_deref()),
+            (row::REQUEST_HASH, self.hashes.up_to_format_5.is_some().then_some(self.hashes.stored.as_str())),
             (row::CREDENTIALS, credentials),
             (row::NARROW_CREDENTIALS, narrow),
         ];
@@ -411,9 +412,10 @@ impl IdempotentRequest {
 
         let owner = stored.string(row::CREDENTIALS);
         let own = self.former_hashes.as_ref().filter(|_| owner.is_none()).unwrap_or(&self.hashes);
-        let is_same = match (stored.string(row::REQUEST_HASH), &own.exact) {
-            (Some(first), Some(own)) => first == own.as_str(),
-            _ => stored.string(row::CONTENT_HASH)? == own.content,
+        let is_same = match (stored.string(row::REQUEST_HASH), &own.up_to_format_5) {
+            (Some(first), Some(_)) => first == own.stored,
+            (None, Some(former)) => stored.string(row::CONTENT_HASH)? == former(),
+            (_, None) => stored.string(row::CONTENT_HASH)? == own.stored,
         };
         if !is_same {
             return Some(RepeatedRequest::Different);

@@ -112,7 +112,7 @@ pub(super) struct Exchange {
     /// reads ignores the header.
     key: Option<String>,
     /// What a repeated request must have in common with this one, or `None` without a key or with too large a body.
-    content: Option<Content<Bytes>>,
+    content: Option<Arc<Content>>,
     /// The headers of a request with a key, before a login can remove its credentials.
     headers: HeaderMap,
     /// When the request began. If another attempt is refused after that, this one cannot commit.
@@ -248,7 +248,7 @@ async fn respond(api: Arc<Api>, reads: Run, request: Request, next: Next) -> Res
             || parts.extensions.get::<RequestContext>().is_some(),
         headers: if key.is_some() { parts.headers.clone() } else { HeaderMap::new() },
         key,
-        content: whole.clone().map(|body| content(&parts, body)),
+        content: whole.clone().map(|body| Arc::new(content(&parts, body))),
         own_key: Mutex::default(),
         identity: Mutex::default(),
         sender: sender(&parts).into(),
@@ -296,7 +296,7 @@ async fn buffer(body: Body) -> (Option<Bytes>, Body) {
     (Some(whole.clone()), whole.into())
 }
 
-fn content(parts: &Parts, body: Bytes) -> Content<Bytes> {
+fn content(parts: &Parts, body: Bytes) -> Content {
     let uri = parts.extensions.get::<OriginalUri>().map_or(&parts.uri, |original| &original.0);
     let content_type = parts.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
     Content {

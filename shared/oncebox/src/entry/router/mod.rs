@@ -22,7 +22,6 @@ mod problem;
 mod request;
 mod sameness;
 mod size;
-mod sorted_json;
 mod stored;
 mod target;
 mod withheld;

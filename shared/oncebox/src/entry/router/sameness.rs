@@ -8,39 +8,43 @@
 //! | multipart body | its parts | the boundary |
 //! | any other body | its bytes | |
 //!
-//! Both hashes are stored, so their forms must not change. Neither depends on a [password](super::passwords).
+//! The hash is stored, so its form must not change. It does not depend on a [password](super::passwords).
 
-use serde_json::json;
+use std::sync::Arc;
+
+use axum::body::Bytes;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::passwords;
 use super::request::json_text;
-use super::sorted_json::SortedJson;
 use super::target::RequestTarget;
 use crate::event::{json_hash, sha256_hex};
 use crate::inbox::{IdempotencyKey, IdempotentRequest, RequestHashes};
 
 /// The parts of a request that are compared with those of the first request with its key.
-pub(super) struct Content<B> {
+pub(super) struct Content {
     pub(super) method: String,
     pub(super) target: RequestTarget,
     pub(super) content_type: String,
-    pub(super) body: B,
+    pub(super) body: Bytes,
 }
 
-impl<B: AsRef<[u8]>> Content<B> {
-    pub(super) fn request(&self, api: &str, client: &str, key: &IdempotencyKey) -> IdempotentRequest {
-        let Some(RequestHashes { content, exact }) = self.without_passwords().map(|rest| rest.hashes()) else {
+impl Content {
+    pub(super) fn request(self: &Arc<Self>, api: &str, client: &str, key: &IdempotencyKey) -> IdempotentRequest {
+        let Some(rest) = self.without_passwords() else {
             return IdempotentRequest::of_hashes(api, client, key, self.hashes());
         };
         // Without a second round, version 0.1 would give the response to a request that simply has no password.
-        let hashes = RequestHashes { content: sha256_hex(&content), exact: exact.as_deref().map(sha256_hex) };
+        let stored = sha256_hex(&rest.exact_hash());
+        let hashes =
+            RequestHashes { stored, up_to_format_5: Some(Arc::new(move || sha256_hex(&rest.format_5_hash()))) };
         IdempotentRequest::of_hashes(api, client, key, hashes).with_password(self.hashes())
     }
 
     /// Returns `None` if the request has no password.
-    fn without_passwords(&self) -> Option<Content<Vec<u8>>> {
+    fn without_passwords(&self) -> Option<Self> {
         let whole = self.body.as_ref();
         let is_form = self.content_type.to_ascii_lowercase().contains("x-www-form-urlencoded");
         // Many clients send JSON with another content type.
@@ -49,35 +53,33 @@ impl<B: AsRef<[u8]>> Content<B> {
             None => passwords::out_of_form(is_form.then_some(whole)?),
         });
         let target = passwords::out_of_query(&self.target);
-        (body.is_some() || target.is_some()).then(|| Content {
+        (body.is_some() || target.is_some()).then(|| Self {
             method: self.method.clone(),
             target: target.unwrap_or_else(|| self.target.clone()),
             content_type: self.content_type.clone(),
-            body: body.unwrap_or_else(|| whole.to_vec()),
+            body: body.map_or_else(|| self.body.clone(), Bytes::from),
         })
     }
 
-    fn hashes(&self) -> RequestHashes {
-        let json = json_text(self.body.as_ref()).and_then(|text| serde_json::from_str(text).ok());
-        RequestHashes { content: self.content_hash(json), exact: Some(self.exact_hash(json)) }
+    fn hashes(self: &Arc<Self>) -> RequestHashes {
+        let content = Arc::clone(self);
+        RequestHashes { stored: self.exact_hash(), up_to_format_5: Some(Arc::new(move || content.format_5_hash())) }
     }
 
     /// Hashes a JSON list of method, path, query and body. That depends on the gateway, and loses repeated parameters and digits.
-    /// Earlier releases write and compare only this hash.
-    fn content_hash(&self, json: Option<&RawValue>) -> String {
-        let mut head = json!([self.method, self.target.sent_path, self.target.sent_query]);
-        head.sort_all_objects();
-        let head = head.to_string();
-
-        let mut hash = Sha256::new().chain_update(head.strip_suffix(']').unwrap_or_default()).chain_update(",");
-        match json.and_then(|json| SortedJson::of(json.get())) {
-            Some(body) => body.add_to(&mut hash),
-            None => hash.update(format!(r#"null,"{}""#, sha256_hex(&self.body))),
-        }
-        hex::encode(hash.chain_update("]").finalize())
+    fn format_5_hash(&self) -> String {
+        let head = [json!(self.method), self.target.sent_path.clone(), self.target.sent_query.clone()];
+        let body = match json_text(&self.body).and_then(|text| serde_json::from_str(text).ok()) {
+            Some(json) => vec![json],
+            None => vec![Value::Null, sha256_hex(&self.body).into()],
+        };
+        let mut all = Value::from_iter(head.into_iter().chain(body));
+        all.sort_all_objects();
+        sha256_hex(&all.to_string())
     }
 
-    fn exact_hash(&self, json: Option<&RawValue>) -> String {
+    fn exact_hash(&self) -> String {
+        let json: Option<&RawValue> = json_text(&self.body).and_then(|text| serde_json::from_str(text).ok());
         let mut hash = Sha256::new();
         // With kind and length, no two lists of parts have the same bytes.
         let mut add = |kind: u8, part: &[u8]| {
