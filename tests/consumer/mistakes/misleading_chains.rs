@@ -1,13 +1,12 @@
 //! A chain that does not do what it says is stopped. Its remedy is right, and is not.
 
-use aws_sdk_dynamodb::types::{AttributeValue, Update};
+use aws_sdk_dynamodb::types::AttributeValue;
 use oncebox::dynamodb::Write;
 use oncebox::effect::Change;
 use oncebox::effect::OnConditionFailed::{Permanent, Stale};
 use oncebox::outbox::CommitError;
 use oncebox::prelude::*;
 use oncebox_testing::{item, number, text};
-use oncebox_tests::sdk_action;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -101,14 +100,6 @@ fn a_limit_on_a_counter_that_is_missing_is_stopped_before_it_drops_an_event() {
         for table in [stock(), stock().folding()] {
             assert_eq!(deliver_write(stored.clone(), use_one(&table).if_lt("used", 3)), dropped);
             assert_eq!(deliver_write(stored.clone(), use_one(&table).if_ge("used", 0).if_le("used", 2.5)), dropped);
-        }
-        for expression in ["ADD #used :one", "SET #used = if_not_exists(#used, :one) + :one"] {
-            let update = Update::builder().table_name("stock").key("id", text("a")).update_expression(expression);
-            let update = update.condition_expression("#used < :limit").expression_attribute_names("#used", "used");
-            let values = item([(":one", number(1)), (":limit", number(3))]);
-            let update = update.set_expression_attribute_values(Some(values)).build().unwrap();
-            let handler = move |_| std::future::ready(Ok(Effects::new().write_or(sdk_action(update.clone()), Stale)));
-            assert_eq!(deliver(stored.clone(), handler), dropped, "{expression}");
         }
     }
 

@@ -15,7 +15,7 @@ use oncebox::event::Message;
 use oncebox::inbox::IdempotentRequest;
 use oncebox::outbox::{Outbox, Transaction};
 use oncebox_testing::{Given, HttpRequest, MemoryStore, item, number, text};
-use oncebox_tests::{sdk_action, sdk_put};
+use oncebox_tests::sdk_put;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -473,23 +473,6 @@ fn keeping_the_newest_value_of_an_attribute_that_is_missing_is_stopped() {
         assert_eq!(with(OnConditionFailed::Stale), reported);
         // The event is retried until another one has created the item.
         assert_eq!(with(OnConditionFailed::Rerun), NONE);
-    }
-    let sdk = |condition: &'static str| {
-        move |_| async move {
-            let update = Update::builder().table_name("accounts").set_key(Some(key())).update_expression("SET #at=:at");
-            let update = update.condition_expression(condition).expression_attribute_names("#at", "at");
-            let update = update.expression_attribute_values(":at", number(5)).build()?;
-            Ok(Effects::new().write_or(sdk_action(update), OnConditionFailed::Stale))
-        }
-    };
-    for condition in ["#at < :at", "(#at < :at)", ":at > #at", "(attribute_exists(id) AND (:at >= #at))"] {
-        assert_eq!(of_effects(given(), sdk(condition)), reported, "{condition}");
-        assert_eq!(of_effects(with("at", number(9)), sdk(condition)), NONE, "{condition}");
-    }
-    for condition in
-        ["attribute_exists(#at) AND #at < :at", "attribute_not_exists(#at) OR (#at < :at)", "size(#at) < :at"]
-    {
-        assert_eq!(of_effects(given(), sdk(condition)), NONE, "{condition}");
     }
     let change = async |_: Message<Payment>| {
         let change = Change::once("accounts", key()).set("at", number(5));

@@ -127,7 +127,8 @@ impl Orderings {
         Self::new(list, has_others, written, is_required)
     }
 
-    /// Finds the orderings in the condition of the SDK's put or update.
+    /// Finds the orderings in the condition of the SDK's put or update. What its author means by them is unknown, so only an order
+    /// of numbers as text is reported.
     pub(in crate::table) fn of_action(action: &TransactWriteItem) -> Self {
         let (condition, names, values) = match (&action.put, &action.update) {
             (Some(put), _) => {
@@ -141,23 +142,7 @@ impl Orderings {
         };
         let name_of = |token: &str| names?.get(token).map(String::as_str);
         let value_of = |token: &str| values?.get(token);
-        let written = |name: &str| {
-            if let Some(put) = &action.put {
-                return put.item.get(name).map(Written::Value);
-            }
-            let is_target = |token: &str| name_of(token).unwrap_or(token) == name;
-            let tokens = tokens(&action.update.as_ref()?.update_expression);
-            (0..tokens.len()).find_map(|start| match *tokens.get(start..)? {
-                // The SDK's two ways to count: `SET n = if_not_exists(n, :zero) + :one`, and `ADD n :one`.
-                [target, "=", "if_not_exists", "(", _, ",", _, ")", "+" | "-", ..] if is_target(target) => {
-                    Some(Written::Sum)
-                }
-                [target, amount, ..] if is_target(target) && amount.starts_with(':') => Some(Written::Sum),
-                [target, "=", value, ..] if is_target(target) => value_of(value).map(Written::Value),
-                _ => None,
-            })
-        };
-        Self::parse(condition.unwrap_or_default(), name_of, value_of, written)
+        Self::parse(condition.unwrap_or_default(), name_of, value_of, |_| None)
     }
 
     pub(in crate::table) fn is_empty(&self) -> bool {
