@@ -30,20 +30,22 @@ fn teams(env: &Env) -> Teams {
     Teams { teams, members }
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
+#[derive(Deserialize)]
 struct Team {
+    #[serde(default)]
     is_archived: bool,
 }
 
 async fn join(commit: Commit, State(app): State<Teams>, Json(new): Json<Member>) -> Response {
     let join = async |reads: Reads| {
-        let team: Team = reads.get_item(&app.teams, &new.team_id).await?.unwrap_or_default();
+        let team: Team = reads
+            .get_item(&app.teams, &new.team_id)
+            .await?
+            .ok_or(ApiError::new(404, "no such team"))?;
         if team.is_archived {
             return Err(ApiError::new(409, "the team is archived"));
         }
-        let raise = app.teams.item(&new.team_id).add("changes", 1);
-        Ok((Transaction::new().apply(app.members.insert(&new)).apply(raise), ()))
+        Ok((Transaction::new().apply(app.members.insert(&new)), ()))
     };
     commit.run(join).await
 }
@@ -59,10 +61,6 @@ async fn archive(commit: Commit, State(app): State<Teams>, Path(id): Path<String
     commit.run(archive).await
 }
 
-async fn join_without_raise(commit: Commit, State(app): State<Teams>, Json(new): Json<Member>) -> Response {
-    commit.run(async |_| Ok((Transaction::new().apply(app.members.insert(&new)), ()))).await
-}
-
 /// Returns the sample's routes, unless the setting `MEMBERS` declares that table in another way.
 fn team_api(env: &Env) -> impl Function {
     let mut app = teams(env);
@@ -71,7 +69,7 @@ fn team_api(env: &Env) -> impl Function {
         "without parent" => app.members = env.table("MEMBERS_TABLE", ["team_id", "name"]),
         _ => {}
     }
-    let routes = Router::new().route("/members", post(join)).route("/guests", post(join_without_raise));
+    let routes = Router::new().route("/members", post(join));
     env.router("teams", routes.route("/teams/{id}/archive", post(archive)).with_state(app))
 }
 
@@ -92,28 +90,25 @@ fn only_one_of_joining_and_archiving_succeeds(run: &mut Run) {
 
 #[test]
 fn nobody_joins_an_archived_team_unless_the_list_is_unchecked() {
-    for given in [without_team(), with_team()] {
-        given
-            .strict()
-            .system()
-            .crash_at_every_request()
-            .run(only_one_of_joining_and_archiving_succeeds);
-    }
+    let system = with_team().strict().system().crash_at_every_request();
+    system.run(only_one_of_joining_and_archiving_succeeds);
     let unchecked = with_team().setting("MEMBERS", "unchecked");
     assert_fails(unchecked.system(), only_one_of_joining_and_archiving_succeeds);
 }
 
 #[test]
-fn a_list_without_a_parent_and_a_write_without_the_raise_are_stopped_in_their_first_request() {
-    let guest = HttpRequest::post("/guests", json!({"team_id": "red", "name": "ann"}));
-    for (members, request, mistake) in [
-        ("without parent", HttpRequest::post("/teams/red/archive", ()), "unchecked-read"),
-        ("as in the sample", guest, "parent-not-raised"),
-    ] {
-        let api = with_team().setting("MEMBERS", members).producer_function(team_api);
-        let stopped = api.when_requested(request.key("key-1")).then_status(500).then_nothing_written();
-        assert_eq!(stopped.kit().mistakes(), [mistake]);
-    }
+fn a_list_without_a_parent_is_stopped_in_its_first_request() {
+    let api = with_team().setting("MEMBERS", "without parent").producer_function(team_api);
+    let archive = HttpRequest::post("/teams/red/archive", ()).key("key-1");
+    let stopped = api.when_requested(archive).then_status(500).then_nothing_written();
+    assert_eq!(stopped.kit().mistakes(), ["unchecked-read"]);
+}
+
+#[test]
+fn nobody_joins_a_team_that_does_not_exist() {
+    let join = HttpRequest::post("/members", json!({"team_id": "red", "name": "ann"})).key("key-1");
+    let api = without_team().producer_function(team_api).when_requested(join).then_status(404);
+    assert_eq!(api.kit().memory().items("members"), []);
 }
 
 /// Cars and their reservations, in two tables or in one.
@@ -151,8 +146,7 @@ async fn reserve(commit: Commit, State(app): State<Fleet>, Json(new): Json<Reser
         if car.is_archived || app.reservations(&reads).await?.iter().any(overlaps) {
             return Err(ApiError::new(409, "the car is not available"));
         }
-        let raise = app.cars.item(&app.car).add("changes", 1);
-        Ok((Transaction::new().apply(app.reservations.insert(&new)).apply(raise), ()))
+        Ok((Transaction::new().apply(app.reservations.insert(&new)), ()))
     };
     commit.run(reserve).await
 }

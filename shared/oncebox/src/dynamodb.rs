@@ -21,4 +21,4 @@ pub use crate::database::Database;
 pub use crate::store::{CancelCode, CancelReason, DynamoStore, Item, Page, Query, Store, StoreError, WriteError};
 pub use crate::table::{IntoAttribute, List, ListPage, NotAnItem, Rest, Row, Table, Write, to_item};
 #[doc(hidden)]
-pub use crate::table::{from_item, refuse_path};
+pub use crate::table::{find_unguarded_writer, from_item, refuse_path};

@@ -66,6 +66,6 @@ async fn book(
     }
     let amount_cents = line.amount_cents.cast_signed();
     let booking = Booking { account_id: line.account_id.clone(), order_id: line.order_id.clone(), amount_cents };
-    let raise = accounts.item(&line.account_id).add("changes", 1).add("balance_cents", -amount_cents);
-    Ok(Effects::new().apply(bookings.insert(&booking)).apply(raise))
+    let charge = accounts.item(&line.account_id).add("balance_cents", -amount_cents);
+    Ok(Effects::new().apply(bookings.insert(&booking)).apply(charge))
 }

@@ -84,6 +84,13 @@ fn a_new_value_has_none_of_the_fields() {
 }
 
 #[test]
+fn a_set_of_json_that_would_erase_the_fields_is_stopped() {
+    let set_json = |row: With<Part>| items().item("a").set("field", json!(row.field));
+    assert!(run(&nested(part("a", 1)), set_json).unwrap_err().contains("put-erases-attribute"));
+    assert_eq!(run(&nested(json!({"name": "a"})), set_json), Ok(nested(json!({"name": "a"}))));
+}
+
+#[test]
 fn of_two_members_that_read_as_equal_the_removed_one_goes() {
     let remove_first = |mut row: With<Vec<Part>>| {
         row.field.remove(0);

@@ -1,8 +1,14 @@
 //! The number of a parent stands for the list of its rows.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use aws_sdk_dynamodb::types::Update;
+use futures::FutureExt;
 use oncebox::consumer::Consumer;
+use oncebox::dynamodb::Store;
 use oncebox::prelude::*;
-use oncebox_testing::{Given, MemoryStore, Operation, Scenario, SqsMessage};
+use oncebox::quarantine::Reason;
+use oncebox_testing::{Given, MemoryStore, Operation, Run, Scenario, SqsMessage, item, text};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -32,6 +38,11 @@ struct Counted {
     changes: i64,
 }
 
+#[derive(Serialize, Deserialize)]
+struct Key {
+    pk: String,
+}
+
 fn two_tables() -> Club {
     let teams = Table::new("teams", ["pk"]).folding();
     Club { members: Table::new("rows", ["pk", "sk"]).guarded_by(&teams, "changes"), teams, team: json!({"pk": "t"}) }
@@ -43,7 +54,11 @@ fn one_table() -> Club {
 }
 
 fn given(club: &Club) -> Given {
-    Given::new().table("teams", ["pk"]).table("rows", ["pk", "sk"]).put(club.teams.name(), &club.team)
+    without_parent().put(club.teams.name(), &club.team)
+}
+
+fn without_parent() -> Given {
+    Given::new().table("teams", ["pk"]).table("rows", ["pk", "sk"])
 }
 
 fn step(how: &str) -> SqsMessage {
@@ -60,8 +75,8 @@ async fn handle(how: Message<String>, reads: Reads, club: Club) -> Result<Effect
         Counted { changes: old.changes + by, ..old }
     };
     Ok(match how.as_str() {
-        "join if empty" if list().await?.is_empty() => row().apply(raise()),
-        "join" if !reads.get_item::<Team>(teams, team).await?.unwrap_or_default().is_archived => row().apply(raise()),
+        "join if empty" if list().await?.is_empty() => row(),
+        "join" if !reads.get_item::<Team>(teams, team).await?.unwrap_or_default().is_archived => row(),
         "archive" if list().await?.is_empty() => {
             Effects::new().apply(teams.item(team).set("is_archived", true).or_create())
         }
@@ -81,15 +96,34 @@ async fn handle(how: Message<String>, reads: Reads, club: Club) -> Result<Effect
             Effects::new().write(oncebox_tests::sdk_put("teams", &json!({"pk": "t", "size": list().await?.len()})))
         }
 
-        "forget" => row(),
-        "forget unchecked" => Effects::new().apply(members.unchecked().item(("t", "MEMBER#1")).delete()),
+        "only the row" => row(),
+        "delete unchecked" => Effects::new().apply(members.unchecked().item(("t", "MEMBER#1")).delete()),
+        "delete listed" => {
+            list().await?.iter().map(|row| members.item(row).delete()).fold(Effects::new(), Effects::apply)
+        }
+        "delete orphan" => {
+            Effects::new().apply(members.item(("t", "MEMBER#1")).delete()).apply(teams.item(team).if_absent())
+        }
+        "check the parent" => row().apply(teams.item(team).if_ne("is_archived", true)),
+        "add to another number" => row().apply(teams.item(team).add("size", 1)),
+        "add to another parent" => row().apply(teams.item("other").add("changes", 1).or_create()),
+        "replace blindly" => row().apply(teams.replace(json!({"pk": "t", "changes": 1}))),
+        "replace unchanged" => row().apply(teams.replace(counted(0).await)),
+        "put unchanged" => row().apply(teams.put(counted(0).await)),
+        "put without the number" => row().apply(teams.put(reads.get_item::<Key>(teams, team).await?.unwrap())),
+        "SDK's put" => row().write(oncebox_tests::sdk_put("teams", team)),
+        "SDK's update" => {
+            let update = Update::builder().table_name("teams").key("pk", text("t")).update_expression("REMOVE size");
+            row().update(update.build()?)
+        }
+        "by hand" => row().apply(raise()),
+        "allow a new parent" => row().apply(teams.item(team).or_create()),
+
         "add zero" => row().apply(teams.item(team).add("changes", 0)),
         "subtract" => row().apply(teams.item(team).subtract("changes", 1)),
-        "add to another number" => row().apply(teams.item(team).add("size", 1)),
-        "add to another parent" => row().apply(teams.item("other").add("changes", 1)),
         "set blindly" => row().apply(teams.item(team).set("changes", 9)),
-        "replace blindly" => row().apply(teams.replace(json!({"pk": "t", "changes": 9}))),
-        "put unchanged" => row().apply(teams.put(counted(0).await)),
+        "put lower" => row().apply(teams.put(counted(-1).await)),
+        "require no parent" => row().apply(teams.item(team).if_absent()),
 
         "put higher" => row().apply(teams.put(counted(1).await)),
         "set higher" => row().apply(teams.item(team).set("changes", counted(1).await.changes)),
@@ -98,6 +132,7 @@ async fn handle(how: Message<String>, reads: Reads, club: Club) -> Result<Effect
             let member = Member { pk: "new".into(), sk: "MEMBER#1".into() };
             Effects::new().apply(members.insert(member)).apply(teams.insert(json!({"pk": "new"})))
         }
+        "rename" => Effects::new().apply(teams.item(team).set("name", "new")),
         "check row" => Effects::new().apply(members.item(("t", "MEMBER#1")).if_absent()),
         _ => Effects::new(),
     })
@@ -131,6 +166,27 @@ fn two_events_that_find_a_list_empty_add_one_row() {
 }
 
 #[test]
+fn a_system_test_fails_if_a_function_writes_rows_without_the_guard() {
+    for club in [two_tables, one_table] {
+        let plain = move || Club { members: Table::new("rows", ["pk", "sk"]), ..club() };
+        let lister = move |env: &'static Env| env.consumer("lister", club()).on_type("List", handle).ignore(["Step"]);
+        let writer = move |env: &'static Env| env.consumer("writer", plain()).on_type("Step", handle).ignore(["List"]);
+        let system = given(&club()).system().function(lister, ["List"]).function(writer, ["Step"]);
+        let run = |how: &'static str| {
+            let test = |run: &mut Run| {
+                run.publish(SqsMessage::json("List", r#""count""#));
+                run.publish(step(how));
+            };
+            catch_unwind(AssertUnwindSafe(|| system.run(test))).map_err(|panic| *panic.downcast::<String>().unwrap())
+        };
+        for how in ["only the row", "by hand"] {
+            assert!(run(how).unwrap_err().contains(r#"declares table "rows" with guarded_by"#), "{how}");
+        }
+        assert_eq!((run("check row"), run("rename")), (Ok(()), Ok(())));
+    }
+}
+
+#[test]
 fn nobody_joins_an_archived_team() {
     for club in [two_tables, one_table] {
         race(club, ["join", "archive"], |members, team| assert_eq!(members == 0, team["is_archived"] == true));
@@ -143,8 +199,7 @@ fn a_commit_that_only_lists_checks_the_number_and_the_existence_of_the_parent() 
         memory.put_value("rows", json!({"pk": "t", "sk": "MEMBER#1"}));
         memory.put_value("teams", json!({"pk": "t", "changes": 1}));
     };
-    let without_parent = Given::new().table("teams", ["pk"]).table("rows", ["pk", "sk"]);
-    for given in [given(&two_tables()), without_parent] {
+    for given in [given(&two_tables()), without_parent()] {
         consumer(given.strict(), two_tables()).before_commit(join).when(step("count")).then_has(
             "teams",
             "other",
@@ -179,19 +234,139 @@ fn what_a_list_shows_of_its_own_parent_is_checked_or_stopped() {
     consumer(given(&two_tables()).strict(), two_tables()).when(step("list everything")).then_applied();
 }
 
+fn with_a_member() -> Given {
+    without_parent().strict().put("rows", json!({"pk": "t", "sk": "MEMBER#1"}))
+}
+
+fn with_three_changes() -> Given {
+    with_a_member().put("teams", json!({"pk": "t", "changes": 3}))
+}
+
 #[test]
 fn a_row_is_written_only_with_a_change_of_its_parent() {
-    let given = || given(&two_tables()).put("teams", json!({"pk": "t", "changes": 3}));
-    let wrong =
-        ["add zero", "subtract", "add to another number", "add to another parent", "set blindly", "replace blindly"];
-    for how in ["forget", "forget unchecked", "put unchanged"].into_iter().chain(wrong) {
-        let stopped = consumer(given(), two_tables()).when(step(how)).then_nothing_written();
-        let stopped = stopped.then_transient(r#"does not raise "changes" of its parent in table "teams""#);
-        assert_eq!(stopped.then_transient(r#".add("changes", 1)"#).kit().mistakes(), ["parent-not-raised"], "{how}");
+    let by_the_library = [
+        "only the row",
+        "join",
+        "delete unchecked",
+        "delete listed",
+        "check the parent",
+        "add to another number",
+        "add to another parent",
+        "replace blindly",
+        "replace unchanged",
+        "put unchanged",
+        "put without the number",
+        "SDK's put",
+        "SDK's update",
+    ];
+    for how in by_the_library.into_iter().chain(["by hand", "put higher", "set higher"]) {
+        let scenario = consumer(with_three_changes(), two_tables()).when(step(how));
+        let parent: Value = scenario.kit().memory().value("teams", "t").unwrap();
+        assert_eq!(parent["changes"], 4, "{how}");
+        assert!(scenario.kit().memory().item("teams", ["t"]).unwrap().contains_key("oncebox_last_rows"), "{how}");
     }
-    for how in ["join", "put higher", "set higher", "delete parent", "create parent", "check row"] {
-        consumer(given().strict(), two_tables()).when(step(how)).then_applied();
+    for how in ["delete parent", "create parent"] {
+        consumer(with_three_changes(), two_tables()).when(step(how)).then_applied();
     }
+    let check = consumer(given(&two_tables()).strict(), two_tables()).when(step("check row")).then_applied();
+    assert_eq!(check.kit().memory().values::<Value>("teams"), [json!({"pk": "t"})]);
+}
+
+#[test]
+fn a_commit_that_could_restart_the_number_is_invalid() {
+    for how in ["add zero", "subtract", "set blindly", "put lower", "require no parent"] {
+        let scenario = consumer(with_three_changes(), two_tables()).when(step(how));
+        let scenario =
+            scenario.then_quarantined(Reason::Permanent, r#"must increment "changes" of its parent in table "teams""#);
+        assert_eq!(members(scenario.kit().memory()), 1, "{how}");
+    }
+}
+
+#[test]
+fn a_new_row_waits_for_its_parent_and_creates_none() {
+    for how in ["only the row", "join", "join if empty", "check the parent"] {
+        let scenario = consumer(without_parent().strict(), two_tables()).when_batch([step(how), step(how)]);
+        let scenario = scenario.then_transient("the parent of rows with guarded_by").then_nothing_written();
+        scenario.kit().memory().put_value("teams", json!({"pk": "t"}));
+        assert_eq!(
+            members(scenario.retried().then_applied().kit().memory()),
+            if how == "join if empty" { 1 } else { 2 }
+        );
+    }
+    consumer(with_a_member(), two_tables()).when(step("allow a new parent")).then_has(
+        "teams",
+        "t",
+        json!({"changes": 1}),
+    );
+}
+
+#[test]
+fn deleting_rows_needs_no_parent_and_creates_none() {
+    for how in ["delete unchecked", "delete listed", "delete orphan"] {
+        let scenario = consumer(with_a_member(), two_tables()).when(step(how)).then_applied();
+        assert_eq!((members(scenario.kit().memory()), scenario.kit().memory().items("teams").len()), (0, 0), "{how}");
+    }
+}
+
+#[test]
+fn a_delete_follows_a_parent_that_appears_or_disappears_before_its_commit() {
+    let create = |memory: &MemoryStore| memory.put_value("teams", json!({"pk": "t"}));
+    let delete =
+        |memory: &MemoryStore| drop(memory.delete_batch("teams", vec![item([("pk", text("t"))])]).now_or_never());
+    for how in ["delete unchecked", "delete listed"] {
+        let created = consumer(with_a_member(), two_tables()).before_commit(create).when(step(how));
+        assert_eq!(members(created.then_has("teams", "t", json!({"changes": 1})).kit().memory()), 0);
+        let deleted = consumer(with_three_changes(), two_tables()).before_commit(delete).when(step(how)).then_applied();
+        assert_eq!((members(deleted.kit().memory()), deleted.kit().memory().items("teams").len()), (0, 0), "{how}");
+    }
+}
+
+#[test]
+fn a_parent_that_is_a_row_of_another_list_increments_that_parent_too() {
+    let clubs = Table::new("clubs", ["pk"]);
+    let teams = Table::new("teams", ["pk"]).guarded_by(&clubs, "changes");
+    let club = Club { members: Table::new("rows", ["pk", "sk"]).guarded_by(&teams, "changes"), teams, ..two_tables() };
+    for how in ["only the row", "check the parent", "by hand"] {
+        let given = with_three_changes().table("clubs", ["pk"]).put("clubs", json!({"pk": "t"}));
+        let scenario = consumer(given, club.clone()).when(step(how)).then_has("teams", "t", json!({"changes": 4}));
+        scenario.then_has("clubs", "t", json!({"changes": 1}));
+    }
+}
+
+#[test]
+fn the_receipt_counts_the_increment_like_one_by_hand() {
+    let wrote = |how| {
+        let scenario = consumer(with_three_changes(), two_tables()).when(step(how).id("e-1")).then_applied();
+        let row = scenario.kit().memory().items("inbox").remove(0);
+        serde_json::from_str::<Value>(row["oncebox_receipt"].as_s().unwrap()).unwrap()["wrote"].as_u64().unwrap()
+    };
+    assert_eq!([wrote("only the row"), wrote("put unchanged")], [wrote("by hand"), wrote("put higher")]);
+}
+
+#[test]
+fn events_that_add_rows_without_a_list_share_a_transaction_that_names_all() {
+    for how in ["only the row", "by hand", "join", "check the parent"] {
+        let scenario = consumer(with_three_changes(), two_tables()).when_batch([(); 10].map(|()| step(how)));
+        let scenario = scenario.then_applied().then_has("teams", "t", json!({"changes": 13}));
+        let parent = scenario.kit().memory().item("teams", ["t"]).unwrap();
+        let named: Value = oncebox::dynamodb::from_item(parent["oncebox_last_rows"].as_m().unwrap()).unwrap();
+        assert_eq!(named["tables"]["rows"].as_array().unwrap().len(), 10, "{how}");
+    }
+}
+
+/// The library's own guard is false, which says nothing about the condition that would drop the event.
+#[test]
+fn a_parent_that_another_commit_has_changed_drops_no_event() {
+    let handle = async |how: Message<String>, _: Reads, Club { teams, members, team }: Club| {
+        let insert = members.insert(Member { pk: "t".into(), sk: format!("MEMBER#{}", how.id()) });
+        let is_open = teams.item(&team).if_ne("is_archived", true);
+        Ok::<_, HandlerError>(Effects::new().apply(insert).apply_or(is_open, OnConditionFailed::Stale))
+    };
+    let other = |memory: &MemoryStore| {
+        memory.put_value("teams", json!({"pk": "t", "changes": 4, "oncebox_last_rows": {"stamp": "other"}}));
+    };
+    let scenario = with_three_changes().function(|env| env.consumer("club", two_tables()).on_type("Step", handle));
+    scenario.before_commit(other).when(step("")).then_applied().then_has("teams", "t", json!({"changes": 5}));
 }
 
 #[test]
@@ -213,6 +388,6 @@ fn arguments_that_do_not_fit_the_parents_fail_a_list_and_a_write() {
     ] {
         let scenario = consumer(given(&two_tables()), Club { members, ..two_tables() });
         let scenario = scenario.when(step("count")).then_transient(remedy).when(step("join")).then_transient(remedy);
-        assert_eq!(scenario.kit().mistakes(), ["parent-not-raised"]);
+        assert_eq!(scenario.kit().mistakes(), ["argument-ignored"]);
     }
 }

@@ -9,7 +9,9 @@ use oncebox::dynamodb::Table;
 use oncebox::effect::{Effects, OnConditionFailed, Reads};
 use oncebox::event::{Envelope, Message};
 use oncebox_testing::{number, text};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::events::{BalanceMoved, OrderBilled, OrderInvoiced};
 
@@ -44,6 +46,11 @@ pub enum Writes {
     OnlyRead {
         /// Whether it reads through a checked table.
         is_checked: bool,
+    },
+    /// Inserts a row whose parent it is, so that the library adds 1.
+    Row {
+        /// Whether it lists rows first.
+        lists: bool,
     },
     /// Leaves the account alone, and takes 1 with a floor from three of so many articles.
     Order(u64),
@@ -175,6 +182,13 @@ pub(crate) async fn write(writes: Writes, event: Message<BalanceMoved>, reads: R
             let shared = if is_checked { accounts.checked() } else { accounts.clone() };
             let n = reads.get_item::<Account>(&shared, &fact.account).await?.map_or(0, |account| account.n);
             Effects::new().apply(accounts.insert(WholeAccount { id: fact.name.clone(), ..whole(n) }))
+        }
+        Writes::Row { lists } => {
+            let rows = Table::new("listed", ["id", "line"]).guarded_by(&accounts, "n");
+            if lists {
+                reads.all::<IgnoredAny>(rows.list(&fact.account).begins_with(&fact.name)).await?;
+            }
+            Effects::new().apply(rows.insert(json!({ "id": fact.account, "line": fact.name }))).apply(account)
         }
         Writes::Put => Effects::new().apply(accounts.replace(whole(0))),
         Writes::SdkPut => {

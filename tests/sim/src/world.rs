@@ -95,7 +95,7 @@ impl World {
     pub(crate) fn new(plan: Plan, mutant: Option<Mutant>, keeps_journal: bool) -> Self {
         let tables = MemoryStore::new().table("orders", ["id"]).table("accounts", ["id"]).table("effects", ["id"]);
         let tables = tables.table("totals", ["id"]).table(TIMERS, ["pk", "sk"]).table(TIMER_COMMANDS, ["id"]);
-        let tables = tables.table(shop::TABLE, ["id"]).table(requests::TABLE, ["id"]);
+        let tables = tables.table(shop::TABLE, ["id"]).table(requests::TABLE, ["id"]).table("listed", ["id", "line"]);
         (1..=plan.accounts).for_each(|account| tables.put_item("effects", shared_key(&format!("a{account}"))));
         let random = |fault: &Fault| Mutex::new(Rng::with_seed(plan.seed ^ fault.number()));
         Self {

@@ -27,6 +27,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use oncebox::consumer::Consumer;
+use oncebox::dynamodb::find_unguarded_writer;
 use oncebox::{Env, Function};
 
 pub use self::run::Run;
@@ -128,7 +129,8 @@ impl System {
     /// Panics with the seed and the history of the first run in which
     /// * `test` panics,
     /// * a mistake blocks a commit that [`Run::mistakes`] has not returned to the test, or a [strict](Given::strict) test has any report,
-    /// * a message ends in quarantine that [`Run::quarantined`] has not returned to the test, or
+    /// * a message ends in quarantine that [`Run::quarantined`] has not returned to the test,
+    /// * one function declares a table with `guarded_by`, and one writes its rows without that, or
     /// * the queues never become empty.
     #[track_caller]
     pub fn run(&self, mut test: impl FnMut(&mut Run)) {
@@ -158,12 +160,21 @@ impl System {
 
     #[track_caller]
     fn run_once(&self, seed: u64, crash: Option<Crash>, test: &mut impl FnMut(&mut Run)) -> Run {
+        match find_unguarded_writer(|| self.try_once(seed, crash, test)) {
+            (_, Some(table)) => panic!(
+                "one function declares table {table:?} with guarded_by, and one writes its rows without that, so a list can miss \
+                 them. Declare the table once, and use that declaration in every function."
+            ),
+            (Err(problem), None) => panic!("{problem}"),
+            (Ok(run), None) => run,
+        }
+    }
+
+    /// Returns the run, or why it has failed.
+    fn try_once(&self, seed: u64, crash: Option<Crash>, test: &mut impl FnMut(&mut Run)) -> Result<Run, String> {
         // The library takes the random part of its delays from this generator.
         fastrand::seed(seed);
-        let mut run = match Run::start(&self.setup, Order::new(seed), crash) {
-            Ok(run) => run,
-            Err(problem) => panic!("{problem}"),
-        };
+        let mut run = Run::start(&self.setup, Order::new(seed), crash)?;
         let result = panic::catch_unwind(AssertUnwindSafe(|| {
             test(&mut run);
             run.finish();
@@ -176,12 +187,12 @@ impl System {
             let order = if run.has_race() { order.describe_with_race() } else { order.to_string() };
             // The test's own assertion fails only because the stopped message was not applied.
             let problem = run.interruption().unwrap_or_else(|| message(panic.as_ref()).to_owned());
-            panic!(
+            return Err(format!(
                 "{problem}\n\nThe test fails when {order}{crash}.\nTo run only this order, add .seeds([{seed}]).\n\n{}\n",
                 run.report()
-            );
+            ));
         }
-        run
+        Ok(run)
     }
 }
 

@@ -105,6 +105,11 @@ impl Database {
         Self { limit: Limit { certain: FEW_REFUSALS, ..Limit::NONE }, ..self.clone() }
     }
 
+    /// Returns this database for a caller that changes its transaction after every refusal.
+    pub(crate) fn with_one_refusal(&self) -> Self {
+        Self { limit: Limit { certain: 1, ..self.limit }, ..self.clone() }
+    }
+
     /// Returns the store.
     #[must_use]
     #[doc(hidden)]

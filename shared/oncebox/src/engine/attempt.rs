@@ -43,7 +43,8 @@ pub(super) fn explain_failure(
 fn missing_item(table: &str) -> Attempt {
     Attempt::Done(Verdict::Transient(format!(
         "a write changes an item of table {table:?} that does not exist; if the write should create it, as for a counter, add \
-         .or_create() to that write; if the item can have been deleted, read it first, and return no write if it is missing"
+         .or_create() to that write; if the item can have been deleted, read it first, and return no write if it is missing; if it \
+         is the parent of rows with guarded_by, create it first"
     )))
 }
 

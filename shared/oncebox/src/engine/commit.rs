@@ -8,7 +8,7 @@ use super::{Committer, Delivery, Verdict, unless_stopped};
 use crate::dynamodb::WriteError;
 use crate::effect::{ConditionalEffect, Effects, OnConditionFailed};
 use crate::guard::Seen;
-use crate::inbox::{Receipt, TransactionFailure};
+use crate::inbox::TransactionFailure;
 use crate::mistakes::Mistake;
 use crate::planner::{FIRST_WRITE, INBOX_ROW, PendingCommit};
 use crate::store::Address;
@@ -62,9 +62,6 @@ impl Committer {
         // An added check has the meaning of one by hand.
         effects.on_condition_failed.resize(intents.len(), OnConditionFailed::Rerun);
         unless_stopped()?;
-        if intents.iter().any(Intent::writes_parent) {
-            Box::pin(self.name_rows(&mut intents, &mut actions)).await?;
-        }
         #[cfg(feature = "fault-injection")]
         self.sabotage.before_commit(&mut actions, delivery.message).await;
 
@@ -88,15 +85,6 @@ impl Committer {
             }
         };
         Ok(self.transact(commit, rows, delivery, explain).await)
-    }
-
-    /// Names the rows of a transaction in their parents.
-    async fn name_rows(&self, intents: &mut [Intent], actions: &mut [TransactWriteItem]) -> Result<(), Verdict> {
-        let Some((inbox_row, writes)) = actions.split_first_mut() else { return Ok(()) };
-        self.database.name_rows(intents, writes).await.map_err(|error| Verdict::failed(&error))?;
-        // A restore orders commits by this time, and others can have committed during the wait.
-        Receipt::set_time(inbox_row, self.database.now().as_microsecond());
-        Ok(())
     }
 
     /// Returns why these effects could not be committed, without sending anything. `item` is the write of a single item

@@ -55,7 +55,7 @@ impl Fingerprint {
 /// Covers the attributes that the handler could see, and all attributes of an item that it also writes.
 fn of_reads(seen: &Seen, written: &HashSet<&ItemId>) -> Option<Checksum> {
     let of_read = |read: &Sighting| {
-        let (key, is_written) = (Checksum::of_attributes(&read.key), written.contains(&read.id));
+        let (key, is_written) = (Checksum::of_attributes(&*read.key), written.contains(&read.id));
         let counts = |name: &str| (is_written || read.view.has(name)) && !is_dated_marker(name) && name != LAST_ROWS;
         let item = read.item.as_ref().map(|item| Checksum::of_attributes(item.iter().filter(|(name, _)| counts(name))));
         item.map_or(key, |item| key.then(item))
@@ -164,7 +164,7 @@ mod tests {
         let comparisons = |rows: usize, deletes: usize| {
             let read = |id| {
                 let read = table.sighting(id, View::EXISTENCE).unwrap();
-                Sighting { item: Some(read.key.clone().into()), ..read }
+                Sighting { item: Some(read.key.clone()), ..read }
             };
             let seen = Seen { sightings: Vec::from_iter((0..rows).map(read)).into(), ..Seen::default() };
             let mut writes = Actions::default();

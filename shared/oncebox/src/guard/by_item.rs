@@ -6,10 +6,12 @@ use std::sync::OnceLock;
 
 use crate::store::ItemId;
 
-/// Comparing so many costs less than an index.
+/// Comparing the keys of so many costs less than building an id.
 const FEW: usize = 16;
+/// Comparing the ids of so many costs less than an index.
+const SOME: usize = 256;
 
-/// Values about items, in their order. The first search builds an index, and every change drops it.
+/// Values about items, in their order. The first search of a long one builds an index, and every change drops it.
 #[derive(Clone)]
 pub(crate) struct ByItem<T> {
     values: Vec<T>,
@@ -20,8 +22,10 @@ impl<T: AsRef<ItemId>> ByItem<T> {
     /// Returns values among which are all those about an item. Without its id, that is every value.
     pub(super) fn candidates(&self, item: impl FnOnce() -> Option<ItemId>) -> impl Iterator<Item = &T> {
         let item = (self.values.len() > FEW).then(item).flatten();
-        let all = self.values.iter().take(if item.is_some() { 0 } else { usize::MAX });
-        let places = item.and_then(|item| self.places.get_or_init(|| self.index()).get(&item));
+        let indexed = item.as_ref().filter(|_| self.values.len() > SOME);
+        let all = self.values.iter().take(if indexed.is_some() { 0 } else { usize::MAX });
+        let places = indexed.and_then(|item| self.places.get_or_init(|| self.index()).get(item));
+        let all = all.filter(move |value| item.as_ref().is_none_or(|item| value.as_ref() == item));
         all.chain(places.into_iter().flatten().filter_map(|at| self.values.get(*at)))
     }
 

@@ -18,8 +18,8 @@ tokio::task_local! {
 }
 
 struct LoggedRead {
-    table: String,
-    key: Item,
+    table: Arc<str>,
+    key: Arc<Item>,
     view: View,
     source: Source,
 }
@@ -51,10 +51,11 @@ pub(crate) fn join<F: Future>(work: F) -> impl Future<Output = F::Output> {
 }
 
 /// Notes the keys of items that were read from a table.
-pub(crate) fn note(table: &str, keys: impl IntoIterator<Item = Item>, view: View, source: Source) {
+pub(crate) fn note(table: &str, keys: impl IntoIterator<Item = Arc<Item>>, view: View, source: Source) {
     with(|entries| {
+        let table = Arc::from(table);
         let keys = keys.into_iter().take(MAX_ENTRIES.saturating_sub(entries.len()));
-        entries.extend(keys.map(|key| LoggedRead { table: table.to_owned(), key, view, source }));
+        entries.extend(keys.map(|key| LoggedRead { table: Arc::clone(&table), key, view, source }));
     });
 }
 

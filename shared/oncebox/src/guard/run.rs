@@ -140,10 +140,10 @@ impl Run {
         let item = match source {
             Some(Ok(copy)) => copy,
             Some(Err(reads)) => {
-                let send = || read(key.clone()).map(|item| Ok(item?.map(Arc::new))).boxed();
+                let send = || read(Item::clone(key)).map(|item| Ok(item?.map(Arc::new))).boxed();
                 self.own_read(reads.get(id, send)).await?
             }
-            None => read(key.clone()).await?.map(Arc::new),
+            None => read(Item::clone(key)).await?.map(Arc::new),
         };
         Ok(Sighting { item, ..sighting })
     }

@@ -29,7 +29,7 @@ pub(crate) type UnknownVariants = RefCell<HashSet<(String, String)>>;
 #[derive(Clone)]
 pub(crate) struct Sighting {
     pub(crate) table: String,
-    pub(crate) key: Item,
+    pub(crate) key: Arc<Item>,
     pub(crate) id: ItemId,
     /// `None` if the item did not exist.
     pub(crate) item: Option<Arc<Item>>,
@@ -186,7 +186,7 @@ impl Sighting {
         Self {
             table: table.name.clone(),
             id: ItemId::new(&table.name, &key),
-            key,
+            key: Arc::new(key),
             item,
             view,
             type_name: type_name::<Item>,

@@ -58,8 +58,6 @@ mistakes! {
          through table.unchecked().";
     TooManyChecks = "too-many-checks", Stop,
         "Read fewer items, or read those that may be out of date at the commit through table.unchecked().";
-    ParentNotRaised = "parent-not-raised", Stop,
-        "In the same commit, add 1 to the number that guarded_by names, as in .apply(parents.item(key).add(\"changes\", 1)).";
 
     // Writes.
     WriteInHandler = "write-in-handler", Stop,
@@ -86,7 +84,7 @@ mistakes! {
     MisspelledAttribute = "misspelled-attribute", Stop,
         "Use the stored name, or change the field and put the struct.";
     ArgumentIgnored = "argument-ignored", Stop,
-        "Remove the call that has no effect.";
+        "Correct or remove the call that has no effect.";
     ComparesMissingAttribute = "compares-missing-attribute", Stop,
         "Read the item into a struct, and compare in Rust instead. With #[serde(default)], a missing counter is 0. With an \
          Option, None is older than every value: if stored < Some(new) { … }. To refuse such an item on purpose, add if_some.";

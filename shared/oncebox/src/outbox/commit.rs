@@ -149,7 +149,7 @@ pub enum CommitError {
     /// One of your writes changes an item that does not exist. HTTP APIs return 409.
     #[error(
         "nothing was written: business write {index} changes an item of table {table:?} that does not exist; if the write should \
-         create it, as for a counter, add .or_create() to that write"
+         create it, as for a counter, add .or_create() to that write; if it is the parent of rows with guarded_by, create it first"
     )]
     MissingItem {
         /// Position of the write in the transaction, from 0.
@@ -381,7 +381,7 @@ impl Outbox {
         if can_write_twice {
             unkeyed::sending(request);
         }
-        if let Err(unconfirmed) = self.send_with_parents(&mut commit, deadline).await {
+        if let Err(unconfirmed) = self.send(&mut commit, deadline).await {
             if can_write_twice
                 && !unconfirmed.is_in_doubt
                 && !matches!(unconfirmed.error, WriteError::OutcomeUnknown { .. })
@@ -474,37 +474,6 @@ impl Outbox {
             return Err(Invalid(format!("{too_many}. {}", Mistake::TooManyChecks.remedy())));
         }
         Ok(PreparedCommit { database, actions, intents, rows, event_ids, countdowns, request })
-    }
-
-    /// Sends a transaction that names its rows in their parents. While others change a parent that the code has not listed, only
-    /// that parent is read again.
-    async fn send_with_parents(
-        &self,
-        commit: &mut PreparedCommit<'_>,
-        deadline: Deadline,
-    ) -> Result<(), UnconfirmedCommit> {
-        if !commit.intents.iter().any(Intent::writes_parent) {
-            return self.send(commit, deadline).await;
-        }
-        let unsent = |error| UnconfirmedCommit { error, is_in_doubt: false, has_false_guard: false };
-        let (database, mut attempt) = (&self.database, 0);
-        loop {
-            let name_rows = Box::pin(database.name_rows(&mut commit.intents, &mut commit.actions));
-            let named = tokio::time::timeout(deadline.remaining(database.now()), name_rows).await;
-            named
-                .map_err(|_late| unsent(WriteError::busy(None)))?
-                .map_err(|error| unsent(WriteError::Unavailable { code: error.code.clone(), source: error.into() }))?;
-            match Box::pin(self.send(commit, deadline)).await {
-                Err(failed) if failed.has_false_guard && commit.has_only_lost_parents(&failed.error) => {}
-                result => return result,
-            }
-            let pause = database.backoff.delay(attempt);
-            if pause >= deadline.remaining(database.now()) {
-                return Err(unsent(WriteError::busy(None)));
-            }
-            tokio::time::sleep(pause).await;
-            attempt += 1;
-        }
     }
 
     /// Sends a transaction until DynamoDB confirms or refuses it, or until the time is over.
@@ -646,14 +615,6 @@ impl PreparedCommit<'_> {
         })
     }
 
-    /// Returns whether all reads of the code still hold, and the request is no repeat.
-    fn has_only_lost_parents(&self, error: &WriteError) -> bool {
-        let is_repeat = self.request.is_some() && error.condition_failed(self.actions.len() - 1);
-        let mut failures = self.intents.iter().zip(error.reasons());
-        !is_repeat
-            && failures.all(|(intent, reason)| !intent.has_false_guard(reason) || intent.has_only_lost_parent(reason))
-    }
-
     /// Returns the items that it changes and that can have been read.
     fn written(&self) -> Vec<ItemId> {
         let writes = self.intents.iter().zip(&self.actions).filter(|(_, action)| action.condition_check.is_none());
@@ -666,10 +627,14 @@ impl PreparedCommit<'_> {
     /// A timer counts from its commit. While DynamoDB has refused every attempt, a transaction with timers therefore gets new
     /// due times for the next one, and with them a new token.
     async fn send_actions(&mut self, deadline: Deadline) -> Result<(), FailedWrite> {
+        let set_time = |actions: &mut [TransactWriteItem], now| self.countdowns.restart(actions, now);
+        if self.intents.iter().any(Intent::writes_parent) {
+            return Box::pin(self.database.transact_with_parents(&self.intents, &self.actions, deadline, set_time))
+                .await;
+        }
         if self.countdowns.is_empty() {
             return self.database.transact_noting_doubt(&self.actions, deadline).await;
         }
-        let set_time = |actions: &mut [TransactWriteItem], now| self.countdowns.restart(actions, now);
         self.database.transact_with_time(&mut self.actions, deadline, set_time).await
     }
 }

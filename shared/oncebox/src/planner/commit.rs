@@ -134,6 +134,14 @@ impl PendingCommit {
         self.lanes.iter().any(|lane| other.lanes.contains(lane))
     }
 
+    /// Returns whether both write an item in a way that does not fold, so that no transaction can have both.
+    pub(super) fn collides_with(&self, other: &Self) -> bool {
+        self.intents.iter().any(|own| {
+            let theirs = own.item.as_ref().and_then(|item| other.intent_of(item));
+            theirs.is_some_and(|theirs| !own.can_fold() || !theirs.can_fold())
+        })
+    }
+
     /// Returns whether its handler waits for more than its reads, so that another run costs more than a transaction.
     pub(super) fn is_slow(&self) -> bool {
         self.sources == Sources::Unknown

@@ -228,6 +228,16 @@ impl Group {
         self.members.iter().map(&mut positions).collect()
     }
 
+    /// Returns the members' writes of the parents of lists, each with its position in the transaction.
+    pub(super) fn parents(&self) -> Vec<(usize, &Intent)> {
+        if !self.members.iter().flat_map(|member| &member.commit.intents).any(Intent::writes_parent) {
+            return Vec::new();
+        }
+        let members = self.positions().into_iter().zip(&self.members);
+        let intents = members.flat_map(|(positions, member)| positions.into_iter().zip(&member.commit.intents));
+        intents.filter(|(_, intent)| intent.writes_parent()).collect()
+    }
+
     pub(super) fn first_net(&self) -> usize {
         self.actions - self.nets.len()
     }

@@ -89,7 +89,8 @@
 //! 1. `consumer::groups::ordered_groups`: the deliveries of one event, and the messages of one FIFO group, run one after the
 //!    other. They are never members at the same time.
 //! 2. `Typed::can_fold` in `table::fold`: none of its writes is of a kind that folds. Unless the table is
-//!    `folding`, only additions fold, with no condition but a floor or whether the item exists.
+//!    `folding`, only additions fold, with no condition but a floor or whether the item exists. The write of a parent whose rows the
+//!    handler has listed never folds.
 //! 3. `PendingCommit::max_group`: a failed transaction has made it go alone.
 //! 4. `Planner::open_group`: it leads, and no other member waits for its items. Or it must fetch the item first.
 //! 5. `Planner::fit`: the group skips it, for one of the reasons that are listed there and in `Group::could_take`.

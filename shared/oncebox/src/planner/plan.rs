@@ -173,7 +173,7 @@ impl Planner {
             let is_ready =
                 member.state == State::Waiting && member.can_run_early() && self.predecessors(*id).next().is_none();
             let reads_more = other.seen.sightings.iter().any(|sighting| has_no_copy(&sighting.id));
-            let can_join = *id != leader && other.can_fold() && other.shares_lane(own);
+            let can_join = *id != leader && other.can_fold() && other.shares_lane(own) && !other.collides_with(own);
             (is_ready && can_join && reads_more && member.is_outdated(&self.lanes)).then_some(*id)
         };
         let others: Vec<_> = self.members.iter().filter_map(runs_too).collect();

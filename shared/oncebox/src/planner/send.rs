@@ -13,6 +13,7 @@ use super::state::ClosedGroup;
 use crate::database::Database;
 use crate::store::WriteError;
 use crate::store::attempts::{FEW_REFUSALS, FailedWrite, Limit};
+use crate::table::Renewals;
 use crate::time::Deadline;
 
 const FEW_ATTEMPTS: Limit = Limit { certain: FEW_REFUSALS, unknown: 6 };
@@ -100,22 +101,31 @@ impl Writer {
         // An attempt borrows its token for as long as it stays open, so the token of each version has a slot out here.
         let [first_slot, later_slots @ ..]: &[OnceLock<String>; FEW_REFUSALS as usize] = &Default::default();
         let mut later_slots = later_slots.iter();
-        let mut version = self.new_version(group, *is_delayed, first_slot);
+        let parents = group.parents();
+        // Others can commit while it waits for the last rows of a parent.
+        let is_delayed = *is_delayed || !parents.is_empty();
+        let mut renewals = Renewals::default();
+        if !parents.is_empty() {
+            renewals = Box::pin(database.renew_parents(parents)).await.map_err(Failure::Failed)?;
+        }
+        let mut version = self.new_version(group, is_delayed, first_slot);
         let mut attempts = database.attempts(deadline);
         // Only for the assertion: the first attempt whose outcome is unknown.
         let mut in_doubt = None;
         loop {
             // Call TransactWriteItems.
-            let (token, actions) = (version.token, version.actions(group, database)?);
+            let (token, mut actions) = (version.token, version.actions(group, database)?);
+            renewals.add_to(&mut actions).map_err(Failure::Failed)?;
             let count = actions.len();
             let attempt = cfg!(debug_assertions).then(|| (token, actions.clone()));
             debug_assert!(
                 in_doubt.is_none() || in_doubt == attempt,
                 "while the outcome is unknown, every attempt has the same actions and the same token"
             );
-            let Err(error) = attempts.send(database.store().transact(actions, token), count).await else {
+            let Err(mut error) = attempts.send(database.store().transact(actions, token), count).await else {
                 return Ok(());
             };
+            renewals.explain(&mut error);
             in_doubt = in_doubt.or(attempt.filter(|_| matches!(error, WriteError::OutcomeUnknown { .. })));
 
             // Leave a busy item to the planner, and retry other failures here.

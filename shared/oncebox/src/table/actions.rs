@@ -9,11 +9,12 @@ use super::existence::Existence;
 use super::intent::{Intent, Typed};
 use super::kinds::check_kind;
 use super::list::last_rows::ParentWrite;
-use super::list::parent::check_raises;
+use super::list::raise::raise_parents;
 use super::put::changes::changes;
 use super::respelled::check_keys;
 use super::traps::{Put, check_attribute_name, check_floors, check_nested_fields, check_put, check_spelling};
-use super::write::{Action, Edit, Operation, Origin, Parts, Write};
+use super::value::rest;
+use super::write::{Action, Creation, Edit, Given, Operation, Origin, Parts, Write};
 use crate::guard::{Guard, Seen, updated_names};
 use crate::store::Item;
 use crate::store::item_id::Address;
@@ -41,15 +42,16 @@ impl Actions {
 
     /// Returns the SDK's actions and what is known about each, or the first mistake, without payload. `seen` is what the
     /// handler has read. [`Intent::protect`] completes the actions, when the size of the transaction is known.
-    pub(crate) fn build(self, seen: &Seen) -> Result<(Vec<TransactWriteItem>, Vec<Intent>), String> {
+    pub(crate) fn build(mut self, seen: &Seen) -> Result<(Vec<TransactWriteItem>, Vec<Intent>), String> {
         // The caller refuses too many actions. Comparing each with all others and with all reads would only delay that.
         let (fits, nothing) = (self.0.len() <= MAX_ACTIONS, Seen::default());
+        let mut parents = Vec::new();
         if fits {
             self.check_items_differ()?;
-            check_raises(&self.0, seen);
             check_keys(&self.0, seen);
+            parents = raise_parents(&mut self.0, seen)?;
+            ParentWrite::add_keepers(&mut parents, &self.0, seen);
         }
-        let parents = if fits { ParentWrite::find(&self.0, seen) } else { Vec::new() };
 
         // Actions are large, and `collect` would move each several times. The spare place is for the inbox row.
         let places = self.0.len() + 1;
@@ -60,8 +62,12 @@ impl Actions {
             built.1.push(intent);
         }
         for (position, parent) in parents {
-            if let Some((action, intent)) = built.0.get(position).zip(built.1.get_mut(position)) {
-                intent.parent = parent.of(action);
+            if let Some((action, intent)) = built.0.get(position).zip(built.1.get_mut(position))
+                && parent.is_needed(action)
+            {
+                // The SDK's put does not say what its key is.
+                intent.item.get_or_insert_with(|| parent.id());
+                intent.parent = Some(Box::new(parent));
             }
         }
         Ok(built)
@@ -94,8 +100,8 @@ impl Action {
                 intent.ask_for_item(&mut action);
                 Ok((action, intent))
             }
-            Self::Typed(Write { table, parts, orderings, origin, can_create }) => parts
-                .and_then(|parts| build_typed(Arc::clone(&table), parts, orderings, origin, can_create, seen))
+            Self::Typed(Write { table, parts, orderings, origin, creation }) => parts
+                .and_then(|parts| build_typed(Arc::clone(&table), parts, orderings, origin, creation, seen))
                 .map_err(|mistake| format!("a write to table {:?} is invalid: {mistake}", table.name)),
         }
     }
@@ -134,7 +140,7 @@ fn build_typed(
     mut parts: Parts,
     orderings: Vec<Ordering>,
     origin: Origin,
-    can_create: bool,
+    creation: Creation,
     seen: &Seen,
 ) -> Result<(Box<TransactWriteItem>, Intent), String> {
     let address = parts.address(&table);
@@ -153,9 +159,13 @@ fn build_typed(
         .any(|(name, condition)| !condition.holds(None) && orderings.iter().all(|ordering| ordering.name != *name));
     let orderings = Orderings::new(orderings, has_others, |name| parts.written(name), |name| parts.requires(name));
     let is_checked = seen.is_checked(address);
-    // A guard decides already, unless only the library has learned that the item is missing.
-    let is_decided = read.is_some() || seen.received(address).next().is_some();
-    let existence = if can_create || is_decided { Existence::Open } else { parts.require_item(&table) };
+    // A guard decides already, unless only the library has learned that the item is missing, or only the library would create it.
+    let is_decided = match creation {
+        Creation::IfReadAsMissing => read.is_some() || seen.received(address).next().is_some(),
+        Creation::Allowed => true,
+        Creation::Never => read.is_some(),
+    };
+    let existence = if is_decided { Existence::Open } else { parts.require_item(&table) };
     let put = changes.map(|edits| {
         let operation = std::mem::replace(&mut parts.operation, Operation::Update(edits));
         Parts { key: Item::new(), operation, conditions: Vec::new() }.into_action(&table.name)
@@ -169,7 +179,7 @@ fn build_typed(
             guard.attributes.remove(name);
         }
         // A write without a change and without a condition asks for the guard alone.
-        if parts.conditions.is_empty() && matches!(&parts.operation, Operation::Update(edits) if edits.is_empty()) {
+        if parts.conditions.is_empty() && parts.is_check() {
             let exists = if read.is_some() { Condition::Present } else { Condition::Missing };
             parts.conditions.push((table.partition_key.clone(), exists));
         }
@@ -243,10 +253,11 @@ impl Parts {
         check_floors(&table.name, self.edits(), orderings);
         for (name, edit) in self.edits().iter().filter(|_| read.is_some()) {
             let Edit::Set(value) = edit else { continue };
-            if !matches!(origin, Origin::Edits(explicit) if explicit.contains(name)) {
+            if !origin.has(name, Given::WithKind) {
                 check_kind(address, name, value, seen);
             }
-            check_nested_fields(address, name, value, seen);
+            let check = || check_nested_fields(address, name, value, seen);
+            if origin.has(name, Given::AsJson) { rest::as_if_absent(check) } else { check() }
         }
         orderings.iter().for_each(|ordering| ordering.check_value(&table.name));
 

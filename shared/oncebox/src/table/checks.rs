@@ -13,6 +13,7 @@ use super::intent::Intent;
 use super::write::{Action, Operation, Write};
 use crate::guard::{Seen, Sighting, View};
 use crate::mistakes::Mistake;
+use crate::store::Item;
 use crate::store::item_id::Address;
 use crate::store::limits::MAX_ACTIONS;
 
@@ -50,7 +51,7 @@ fn report_unchecked(seen: &Seen) {
         |read: &&Sighting| read.checked_table.is_some() && read.view == View::All && read.item.is_some();
     let without_fields = seen.sightings.iter().find(has_no_fields).map(|read| {
         let cause = "an item into a map, a Value, an enum or a flattened struct, so no check would notice a new attribute; \
-                     read it into a plain struct, and leave a parent out of its list with begins_with";
+                     read it into a plain struct, give Rest only to nested structs, and leave a parent out of its list with begins_with";
         (read.table.as_str(), cause)
     });
     for (table, cause) in seen.unchecked.iter().map(|(table, cause)| (table.as_str(), *cause)).chain(without_fields) {
@@ -80,7 +81,8 @@ fn add_checks(
         return Err(TooManyChecks { checks: reads.len(), table: read.table.clone(), others: actions.len() });
     }
     let check = |read: &&Sighting| {
-        let write = Write::new(read.checked_table.as_ref()?, Ok((read.key.clone(), Operation::Update(Vec::new()))));
+        let write =
+            Write::new(read.checked_table.as_ref()?, Ok((Item::clone(&read.key), Operation::Update(Vec::new()))));
         // Only a condition of the user can be invalid.
         let (action, intent) = Action::Typed(write).build(seen).ok()?;
         Some((*action, Intent { is_added_check: true, ..intent }))

@@ -48,7 +48,7 @@ pub(crate) struct Intent {
     pub(super) is_timer: bool,
     /// Whether a checked table has added the action.
     pub(crate) is_added_check: bool,
-    /// Set if the action also names the rows of its commit. It then never folds.
+    /// Set if the action also names the rows of its commit.
     pub(super) parent: Option<Box<ParentWrite>>,
 }
 
@@ -130,7 +130,8 @@ impl Intent {
     }
 
     pub(crate) fn can_fold(&self) -> bool {
-        self.is_timer || self.parent.is_none() && self.typed.as_ref().is_some_and(Typed::can_fold)
+        let can_be_shared = self.parent.as_ref().is_none_or(|parent| parent.can_be_shared(self.guard.as_ref()));
+        self.is_timer || can_be_shared && self.typed.as_ref().is_some_and(Typed::can_fold)
     }
 
     /// Returns whether it has a guard or a condition of its author. Either outranks a missing item.
@@ -152,7 +153,7 @@ impl Intent {
 
     /// Returns whether the write could fold if its item were known.
     pub(crate) fn needs_probe(&self) -> bool {
-        self.guard.is_none() && self.typed.as_ref().is_some_and(|write| write.can_fold() && write.needs_copy())
+        self.guard.is_none() && self.can_fold() && self.typed.as_ref().is_some_and(Typed::needs_copy)
     }
 
     pub(crate) fn is_probe(&self) -> bool {
@@ -284,13 +285,8 @@ impl Intent {
         }
     }
 
-    pub(super) fn rebuild(&self, action: &mut TransactWriteItem) -> Review {
-        let own = match &self.typed {
-            Some(typed) => typed.action().ok(),
-            None => self.parent.as_ref().map(|parent| parent.own.clone()),
-        };
-        let Some(mut new) = own else { return Review::Final };
-        self.parent.iter().for_each(|parent| parent.add_to(&mut new));
+    fn rebuild(&self, action: &mut TransactWriteItem) -> Review {
+        let Some(Ok(mut new)) = self.typed.as_ref().map(Typed::action) else { return Review::Final };
         if self.guard.as_ref().is_some_and(|guard| !guard.add_to(&mut new)) {
             return Review::Final;
         }

@@ -31,8 +31,11 @@ pub(crate) use existence::Existence;
 pub(crate) use fold::Fold;
 pub(crate) use intent::{Consequence, Intent, Review, Typed};
 pub(crate) use key::INVALID_KEY;
+pub use list::declared::find_unguarded_writer;
 pub(crate) use list::query::{INVALID_TOKEN, ListCheck, TOKEN_REFUSAL};
 pub use list::query::{List, ListPage};
+#[cfg(feature = "consumer")]
+pub(crate) use parent_guard::Renewals;
 pub use row::Row;
 pub use table::Table;
 pub(crate) use traps::check_attribute_name;

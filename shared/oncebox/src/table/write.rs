@@ -38,7 +38,16 @@ pub struct Write {
     /// The conditions that order an attribute, as their author has written them.
     pub(super) orderings: Vec<Ordering>,
     pub(super) origin: Origin,
-    pub(super) can_create: bool,
+    pub(super) creation: Creation,
+}
+
+/// Whether a change may create its item.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Creation {
+    IfReadAsMissing,
+    Allowed,
+    /// Only the library's addition to a parent would create it.
+    Never,
 }
 
 /// Where the values of a write come from.
@@ -47,8 +56,22 @@ pub(super) enum Origin {
     Put(RowType),
     /// Its author has asked to replace the whole item.
     Replacement,
-    /// Has the attributes whose kind the author has chosen, with an `AttributeValue` or a plain string.
-    Edits(Vec<String>),
+    /// Has the attributes whose value was given in a special way.
+    Edits(Vec<(String, Given)>),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Given {
+    /// As an `AttributeValue` or a plain string, so its author has chosen the kind.
+    WithKind,
+    /// As a `serde_json::Value`, in which no `Rest` has survived.
+    AsJson,
+}
+
+impl Origin {
+    pub(super) fn has(&self, name: &str, how: Given) -> bool {
+        matches!(self, Self::Edits(given) if given.iter().any(|given| given.0 == name && given.1 == how))
+    }
 }
 
 #[derive(Clone)]
@@ -86,7 +109,7 @@ impl Write {
             parts,
             orderings: Vec::new(),
             origin: Origin::Edits(Vec::new()),
-            can_create: false,
+            creation: Creation::IfReadAsMissing,
         }
     }
 
@@ -98,9 +121,13 @@ impl Write {
     /// `name` is the stored name, and not a path such as `address.city`. For a nested change, change the struct, and
     /// [`put`](super::Table::put) it.
     pub fn set<M>(mut self, name: &str, value: impl IntoAttribute<M>) -> Self {
-        if let Origin::Edits(explicit) = &mut self.origin {
+        if let Origin::Edits(given) = &mut self.origin {
             let outline = value.outline();
-            explicit.extend((outline == Outline::Attribute || outline.is_string()).then(|| name.to_owned()));
+            if outline == Outline::Attribute || outline.is_string() {
+                given.push((name.to_owned(), Given::WithKind));
+            } else if std::any::type_name_of_val(&value).contains("serde_json::") {
+                given.push((name.to_owned(), Given::AsJson));
+            }
         }
         self.edit(name, value.into_attribute().map(Edit::Set))
     }
@@ -157,7 +184,7 @@ impl Write {
     /// let effects = Effects::new().apply(visits.item("/home").add("count", 1).or_create());
     /// ```
     pub fn or_create(self) -> Self {
-        Self { can_create: true, ..self }
+        Self { creation: Creation::Allowed, ..self }
     }
 
     /// Requires that the item exists. A change needs an existing item anyway, but only this condition counts for `apply_or`.
@@ -303,6 +330,10 @@ impl Action {
 }
 
 impl Parts {
+    pub(super) fn is_check(&self) -> bool {
+        matches!(&self.operation, Operation::Update(edits) if edits.is_empty())
+    }
+
     pub(super) fn address<'a>(&'a self, table: &'a Schema) -> Address<'a> {
         Address { table: &table.name, attributes: &self.key, is_key: true }
     }

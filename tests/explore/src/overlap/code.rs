@@ -49,7 +49,9 @@ enum Handler {
     AddWithOtherReads,
     /// Does what `Add` does, but counts a list, to which it adds a row. The cart is the parent.
     AddRow,
-    /// Does the same. But until the last delivery, the first event lists without `guarded_by`.
+    /// Does the same, but the library increments the count. The first two events do not list, so they can share a transaction.
+    AddRowsTogether,
+    /// Does what `AddRow` does. But until the last delivery, the first event lists without `guarded_by`.
     AddRowByMistake,
     /// Does what `Put` does. The second event only sets an attribute that the struct lacks.
     PutBesideMark { is_folding: bool },
@@ -106,7 +108,13 @@ impl Scenario {
 
         // No guard covers a new attribute, so the other process has only a copy.
         let unchecked = [([&[0, 1][..], &[0]], Handler::Mark), ([&[0, 1], &[2]], Handler::AddIfListed)];
-        let checked = [Handler::Outbid, Handler::AddWithOtherReads, Handler::AddRow, Handler::AddRowByMistake];
+        let checked = [
+            Handler::Outbid,
+            Handler::AddWithOtherReads,
+            Handler::AddRow,
+            Handler::AddRowsTogether,
+            Handler::AddRowByMistake,
+        ];
         let checked = batches.into_iter().flat_map(|batches| checked.map(|handler| (batches, handler)));
         let scenario = |is_checked| move |(batches, handler)| Self { batches, handler, is_checked, mutant };
         let unchecked = either.iter().copied().chain(unchecked).map(scenario(false));
@@ -128,7 +136,11 @@ impl Scenario {
         let store = MemoryStore::new().table(EFFECTS, ["id"]).table(ROWS, ["id", "event"]);
         if matches!(
             self.handler,
-            Handler::Mark | Handler::PutBesideMark { .. } | Handler::ReadTwice | Handler::AddIfListed
+            Handler::Mark
+                | Handler::PutBesideMark { .. }
+                | Handler::ReadTwice
+                | Handler::AddIfListed
+                | Handler::AddRowsTogether
         ) {
             store.put_value(EFFECTS, Cart::new(CART, 0));
         }
@@ -234,6 +246,15 @@ impl Scenario {
                 add_and_note(Cart::new(CART, listed.len()))
                     .apply(rows.insert(json!({ "id": CART, "event": event.id() })))
             }
+            Handler::AddRowsTogether => {
+                let rows = self.table(ROWS, ["id", "event"]).guarded_by(&carts, "count");
+                let insert = Effects::new().apply(rows.insert(json!({ "id": CART, "event": event.id() })));
+                if event.id() != EVENTS[2] {
+                    return Ok(insert);
+                }
+                let listed: Vec<IgnoredAny> = reads.all(rows.list(CART)).await?;
+                insert.apply(carts.replace(Cart::new(event.id(), listed.len())))
+            }
             Handler::SlowAdd if event.id() == EVENTS[1] => {
                 tokio::time::sleep(SLOW).await;
                 add()
@@ -292,6 +313,10 @@ impl Scenario {
                 let counts = names.chain([CART]).zip(0..).filter(|(id, _)| !only_adds(id));
                 counts.map(|(id, count)| Cart::new(id, count)).collect()
             }
+            Handler::AddRowsTogether => {
+                let counts = names.chain([CART]).zip(0..).filter(|(id, _)| [EVENTS[2], CART].contains(id));
+                counts.map(|(id, count)| Cart::new(id, count)).collect()
+            }
             Handler::AddIfListed => {
                 names.take(1).chain([CART]).zip(0..).map(|(id, count)| Cart::new(id, count)).collect()
             }
@@ -327,6 +352,7 @@ impl Display for Scenario {
             Handler::AddWithOtherSource => "read, read without Reads, and add",
             Handler::AddWithOtherReads => "read with another Reads, and add",
             Handler::AddRow => "list with guarded_by, and add a row",
+            Handler::AddRowsTogether => "add rows in one transaction, beside a list",
             Handler::AddRowByMistake => "list without guarded_by until a deployment, and add a row",
             Handler::PutBesideMark { is_folding: false } => "read and put, beside a new attribute",
             Handler::PutBesideMark { is_folding: true } => "read and put in a folding table, beside a new attribute",

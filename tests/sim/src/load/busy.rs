@@ -73,6 +73,8 @@ pub(super) async fn rate(writes: Writes, size: Size, instances: u64, batch_size:
         }
         Writes::OnlyRead { is_checked: true } => 72 * (batch_size as u64).min(50),
         Writes::OnlyRead { is_checked: false } => 600 * instances,
+        Writes::Row { lists: false } => 600,
+        Writes::Row { lists: true } => 100,
         Writes::Sale => 2000,
         Writes::Order(_) | Writes::ReadThenOrder(_) => 3800,
         Writes::Sdk | Writes::Put | Writes::SdkPut => 75,

@@ -12,6 +12,7 @@ use axum::routing::post;
 use futures::future::join_all;
 use oncebox::prelude::{Commit, Reads, Table, Transaction};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::json;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
@@ -22,20 +23,29 @@ use crate::functions;
 use crate::plan::Capacity;
 use crate::world::World;
 
+/// What a route reads before it inserts an order.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Route {
+    Unchecked,
+    Checked,
+    /// It also lists rows whose parent is the price, and inserts one.
+    Lists,
+}
+
 #[derive(Deserialize)]
 struct Price {
     cents: u64,
 }
 
 /// Returns how many requests commit in a second, if each of so many clients sends one after the other.
-pub(super) async fn rate(is_checked: bool, size: Size, clients: u64) -> Measurement {
+pub(super) async fn rate(kind: Route, size: Size, clients: u64) -> Measurement {
     let (world, end) = (without_consumers(), 1000 * size.length(BACKLOG_SECONDS, 2));
     let client = |client: u64| {
         let world = Arc::clone(&world);
         spawn_local(async move {
             let mut statuses = Vec::new();
             while world.now() < end {
-                statuses.push(send(Arc::clone(&world), is_checked, format!("{client}-{}", statuses.len())).await);
+                statuses.push(send(Arc::clone(&world), kind, format!("{client}-{}", statuses.len())).await);
             }
             statuses
         })
@@ -44,13 +54,13 @@ pub(super) async fn rate(is_checked: bool, size: Size, clients: u64) -> Measurem
     measurement(&world, &statuses, ratio(1000 * count(&statuses, StatusCode::OK), world.now()))
 }
 
-/// Returns the percentage of requests with a check that get status 503, if they arrive at this rate and at random times.
-pub(super) async fn unavailable_percent(size: Size, per_second: u64) -> Measurement {
+/// Returns the percentage of requests that get status 503, if they arrive at this rate and at random times.
+pub(super) async fn unavailable_percent(kind: Route, size: Size, per_second: u64) -> Measurement {
     let (world, mut requests, mut time) = (without_consumers(), Vec::new(), 0.0);
     for number in 0..per_second * size.length(60, 2) {
         time -= (1.0 - fastrand::f64()).ln() * 1000.0 / per_second as f64;
         sleep(Duration::from_millis((time as u64).saturating_sub(world.now()))).await;
-        requests.push(spawn_local(send(Arc::clone(&world), true, number.to_string())));
+        requests.push(spawn_local(send(Arc::clone(&world), kind, number.to_string())));
     }
     let statuses = Vec::from_iter(join_all(requests).await.into_iter().map(Result::unwrap));
     measurement(
@@ -67,17 +77,21 @@ fn without_consumers() -> Arc<World> {
 }
 
 /// Sends a request to a route that reads the price, and inserts an order.
-async fn send(world: Arc<World>, is_checked: bool, key: String) -> StatusCode {
+async fn send(world: Arc<World>, kind: Route, key: String) -> StatusCode {
     let request = Request::post("/").header("idempotency-key", &key).body(Body::empty()).unwrap();
     let route = move |commit: Commit| async move {
         let prices = Table::new("effects", ["id"]);
-        let prices = if is_checked { prices } else { prices.unchecked() };
+        let prices = if kind == Route::Unchecked { prices.unchecked() } else { prices };
         let decide = async |reads: Reads| {
             let Price { cents } = reads.get_item(&prices, "price").await?.unwrap();
-            Ok((
-                Transaction::new().apply(Table::new("orders", ["id"]).insert(json!({ "id": key, "cents": cents }))),
-                (),
-            ))
+            let mut writes =
+                Transaction::new().apply(Table::new("orders", ["id"]).insert(json!({ "id": key, "cents": cents })));
+            if kind == Route::Lists {
+                let rows = Table::new("listed", ["id", "line"]).guarded_by(&prices, "changes");
+                reads.all::<IgnoredAny>(rows.list("price").begins_with(&key)).await?;
+                writes = writes.apply(rows.insert(json!({ "id": "price", "line": key })));
+            }
+            Ok((writes, ()))
         };
         commit.run(decide).await
     };

@@ -5,6 +5,7 @@ use std::fmt;
 use futures::future::LocalBoxFuture;
 
 use super::measurement::{Measurement, Size};
+use super::routes::Route;
 use super::{busy, consumers, relays, routes, timers};
 use crate::busy_handlers::Writes;
 
@@ -45,7 +46,7 @@ const INSTANCES: &[u64] = &[20, 1, 5, 50];
 pub(super) const CONTENTION: &str = "worst_contention_ratio";
 pub(super) const RECOVERY: &str = "worst_recovery_ratio";
 
-pub(super) const SCENARIOS: [Scenario; 37] = [
+pub(super) const SCENARIOS: [Scenario; 40] = [
     Scenario {
         key: RECOVERY,
         description: "Rate of a backlog that has failed before, to that of a new one, on 24 instances",
@@ -196,7 +197,7 @@ pub(super) const SCENARIOS: [Scenario; 37] = [
     Scenario {
         key: "route_unchecked_read_per_second",
         description: "The same without the check, in a route whose clients send one request after the other",
-        series: series!("" => |size, clients| routes::rate(false, size, clients)),
+        series: series!("" => |size, clients| routes::rate(Route::Unchecked, size, clients)),
         range: (&[20, 50], "clients"),
         limit: Limit::AtLeast(700.0),
         scales: false,
@@ -204,7 +205,7 @@ pub(super) const SCENARIOS: [Scenario; 37] = [
     Scenario {
         key: "route_checked_read_per_second",
         description: "The same with the check",
-        series: series!("" => |size, clients| routes::rate(true, size, clients)),
+        series: series!("" => |size, clients| routes::rate(Route::Checked, size, clients)),
         range: (&[20, 50], "clients"),
         limit: Limit::AtLeast(40.0),
         scales: false,
@@ -212,9 +213,33 @@ pub(super) const SCENARIOS: [Scenario; 37] = [
     Scenario {
         key: "route_unavailable_percent",
         description: "Share of these requests that get status 503, if they arrive at random times",
-        series: series!("" => routes::unavailable_percent),
+        series: series!("" => |size, rate| routes::unavailable_percent(Route::Checked, size, rate)),
         range: (&[50, 10, 100], "requests/s"),
         limit: Limit::AtMost(20.0),
+        scales: false,
+    },
+    Scenario {
+        key: "rows_per_second",
+        description: "Insert a row under one parent with `guarded_by`, in batches of 10",
+        series: series!("" => |size, instances| busy::rate(Writes::Row { lists: false }, size, instances, 10)),
+        range: (INSTANCES, "instances"),
+        limit: Limit::AtLeast(200.0),
+        scales: false,
+    },
+    Scenario {
+        key: "listed_rows_per_second",
+        description: "The same after a list of its rows",
+        series: series!("" => |size, instances| busy::rate(Writes::Row { lists: true }, size, instances, 10)),
+        range: (INSTANCES, "instances"),
+        limit: Limit::AtLeast(15.0),
+        scales: false,
+    },
+    Scenario {
+        key: "route_rows_unavailable_percent",
+        description: "Share of requests that get status 503, if each lists and inserts under one parent, and they arrive at random times",
+        series: series!("" => |size, rate| routes::unavailable_percent(Route::Lists, size, rate)),
+        range: (&[10, 5, 15], "requests/s"),
+        limit: Limit::AtMost(1.0),
         scales: false,
     },
     Scenario {

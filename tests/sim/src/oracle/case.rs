@@ -7,9 +7,7 @@ use serde_json::json;
 
 use super::SUBSCRIBER;
 use super::handler::{Method, Place, Step, Task};
-use super::mistakes::{
-    PARENT_NOT_RAISED, READ_BEFORE_CALL, READ_OUTSIDE_CLOSURE, TOO_MANY_CHECKS, UNCHECKED_READ, UNGUARDED_PUT,
-};
+use super::mistakes::{READ_BEFORE_CALL, READ_OUTSIDE_CLOSURE, TOO_MANY_CHECKS, UNCHECKED_READ, UNGUARDED_PUT};
 use super::row::{Attributes, Key, TABLES};
 use crate::plan::{Capacity, Failure, Fault, Plan, Target};
 
@@ -135,10 +133,7 @@ impl Case {
     /// The mutant in which a read that cannot be checked stops nothing.
     #[must_use]
     pub fn without_stops(self) -> Self {
-        Self {
-            allowed: vec![UNCHECKED_READ, READ_BEFORE_CALL, READ_OUTSIDE_CLOSURE, TOO_MANY_CHECKS, PARENT_NOT_RAISED],
-            ..self
-        }
+        Self { allowed: vec![UNCHECKED_READ, READ_BEFORE_CALL, READ_OUTSIDE_CLOSURE, TOO_MANY_CHECKS], ..self }
     }
 
     /// The mutant in which a list does not check its parent. The writers still raise its number.

@@ -27,7 +27,6 @@ enum Mistake {
     ListsWithoutCheck,
     ReadsBeforeCall,
     ReadsTooMany,
-    DoesNotRaise,
     ChangesType,
     PutsWithSdk,
 }
@@ -92,7 +91,7 @@ impl Draw {
         if self.percent(4) {
             return ReadsTooMany;
         }
-        let of_reads = [ReadsWithoutFields, ListsWithoutCheck, ListsWithoutCheck, ReadsBeforeCall, DoesNotRaise];
+        let of_reads = [ReadsWithoutFields, ListsWithoutCheck, ListsWithoutCheck, ReadsBeforeCall];
         if self.percent(75) { self.one_of(&of_reads) } else { self.one_of(&[ChangesType, ChangesType, PutsWithSdk]) }
     }
 
@@ -121,7 +120,7 @@ impl Draw {
         if mistake == Some(Mistake::ListsWithoutCheck) || guarded_by.is_some() && self.percent(40) {
             places.swap(line, 0);
             places[0] = Place::AllLines;
-        } else if mistake == Some(Mistake::DoesNotRaise) || guarded_by.is_some() && self.percent(60) {
+        } else if guarded_by.is_some() && self.percent(60) {
             places.swap(line, count - 1);
         }
 
@@ -135,7 +134,7 @@ impl Draw {
         };
         let mut steps: Vec<Step> = places.into_iter().take(count).enumerate().map(step).collect();
         let writes_lines = steps.iter().any(|step| step.place.is_line() && step.writes());
-        if guarded_by.is_some() && writes_lines && mistake != Some(Mistake::DoesNotRaise) {
+        if guarded_by.is_some() && writes_lines {
             raise(&mut steps, parent);
         }
         if mistake == Some(Mistake::ReadsTooMany) {

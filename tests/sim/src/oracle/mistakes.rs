@@ -9,7 +9,6 @@ pub(super) const UNCHECKED_READ: &str = "unchecked-read";
 pub(super) const READ_BEFORE_CALL: &str = "read-before-call";
 pub(super) const READ_OUTSIDE_CLOSURE: &str = "read-outside-closure";
 pub(super) const TOO_MANY_CHECKS: &str = "too-many-checks";
-pub(super) const PARENT_NOT_RAISED: &str = "parent-not-raised";
 pub(super) const COMPARES_MISSING: &str = "compares-missing-attribute";
 pub(super) const PUT_CHANGES_TYPE: &str = "put-changes-type";
 pub(super) const PUT_ERASES: &str = "put-erases-attribute";
@@ -37,7 +36,7 @@ fn of_event(case: &Case, task: Task) -> Vec<&'static str> {
     let mut all = Vec::new();
     for step in steps.iter().filter(|_| call != Some(Call::WithoutThen)) {
         all.extend(of_read(case, step, call).into_iter().filter(|_| case.is_checked));
-        all.extend(of_write(case, steps, step, call));
+        all.extend(of_write(case, step, call));
         if case.is_checked && case.is_request(task.number) && task.call == Some(Call::AfterReads) {
             all.extend(of_read_outside(step));
         }
@@ -71,8 +70,8 @@ fn of_read_outside(step: &Step) -> [(&'static str, bool); 2] {
     [(READ_OUTSIDE_CLOSURE, step.read.is_some()), (UNGUARDED_PUT, puts && is_unguarded)]
 }
 
-/// Returns the other mistakes, and whether this one of the `steps` makes each.
-fn of_write(case: &Case, steps: &[Step], step: &Step, call: Option<Call>) -> Vec<(&'static str, bool)> {
+/// Returns the other mistakes, and whether the step makes each.
+fn of_write(case: &Case, step: &Step, call: Option<Call>) -> Vec<(&'static str, bool)> {
     let reads = |shape| step.read.is_some_and(|read| read.shape == shape);
     let sees_all = reads(Shape::Map) || reads(Shape::Flat);
     let is_own_read = |read: Read| read.method.guards() && call != Some(Call::WithOuterReads);
@@ -83,15 +82,11 @@ fn of_write(case: &Case, steps: &[Step], step: &Step, call: Option<Call>) -> Vec
     let puts_another_type =
         step.read.is_some() && !reads(Shape::Row) && step.has(|write| matches!(write, Write::Put(_)));
     let puts_back = step.has(|write| matches!(write, Write::PutBack));
-    let raises =
-        |write: &Write| matches!(write, Write::Edit(edits) if edits.iter().any(|(field, _)| *field == Field::Changes));
-    let is_raised = case.guarded_by.is_none() || steps.iter().any(|step| step.has(raises));
     let orders =
         step.conditions.iter().any(|condition| matches!(condition, Condition::Below(..) | Condition::AtLeast(..)));
     let has_members = case.handlers.iter().flatten().any(|step| step.looks_at.contains(&Field::Members));
     let lacks_fields = reads(Shape::Row) && (has_members || case.has_wide_items || case.is_checked);
     vec![
-        (PARENT_NOT_RAISED, step.place.is_line() && step.writes() && !is_raised),
         // Every such put rounds the rate, which is reported after a read without a list of fields.
         (PUT_CHANGES_TYPE, puts && step.is_sdk && sees_all || changes_type),
         (PUT_ERASES, step.is_sdk && (puts && lacks_fields || puts_another_type)),

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::SUBSCRIBER;
 use super::case::{Case, Message};
 use super::handler::{Branch, Call, Edit, Method, Notice, OnFalse, Place, Read, Shape, Step, Task, Test, Write};
-use super::mistakes::{PARENT_NOT_RAISED, READ_BEFORE_CALL, TOO_MANY, TOO_MANY_CHECKS, UNCHECKED_READ};
+use super::mistakes::{READ_BEFORE_CALL, TOO_MANY, TOO_MANY_CHECKS, UNCHECKED_READ};
 use super::row::{Field, Key};
 use crate::plan::{Capacity, Plan};
 
@@ -106,10 +106,8 @@ impl Case {
         let tasks = calling.messages.iter_mut().flat_map(|message| &mut message.tasks);
         tasks.filter(|task| task.handler == 0).for_each(|task| task.call = Some(Call::AfterReads));
         wide.handlers[0].insert(0, Step::settings(TOO_MANY));
-        let mut unraised = Self::watched_list(events, capacity, false);
-        unraised.handlers[1].pop();
 
-        let others = [(READ_BEFORE_CALL, calling), (TOO_MANY_CHECKS, wide), (PARENT_NOT_RAISED, unraised)];
+        let others = [(READ_BEFORE_CALL, calling), (TOO_MANY_CHECKS, wide)];
         lists.into_iter().chain(items).map(|case| (UNCHECKED_READ, case)).chain(others).collect()
     }
 

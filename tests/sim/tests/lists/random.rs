@@ -43,6 +43,8 @@ struct Task {
     kind: Kind,
     table: usize,
     pause: u64,
+    /// Otherwise, the library increments the number.
+    raises_by_hand: bool,
 }
 
 struct Program {
@@ -74,13 +76,15 @@ impl Program {
             kind: if setup.has_deletion && number == 0 { Kind::DeleteParent } else { fastrand::choice(kinds).unwrap() },
             table: fastrand::usize(..rows.len()),
             pause: if fastrand::u8(..4) == 0 { fastrand::u64(..300) } else { 0 },
+            // After a deletion, only such a job creates the parent again.
+            raises_by_hand: setup.has_deletion || fastrand::bool(),
         };
         let tasks = (0..JOBS).map(task).collect();
         Self { parents, parent, rows, tasks }
     }
 
     async fn writes(self: Arc<Self>, number: usize, reads: Reads) -> Result<Vec<Write>, HandlerError> {
-        let Task { kind, table, pause } = self.tasks[number];
+        let Task { kind, table, pause, raises_by_hand } = self.tasks[number];
         let (rows, parent) = (&self.rows[table], self.parents.item(&self.parent).or_create());
         let listed = match kind {
             Kind::BlindInsert | Kind::BlindMove => &[],
@@ -110,7 +114,7 @@ impl Program {
             (Kind::BlindMove, _) => rows.item(("c", "moving")).set("slot", number).or_create(),
             _ => rows.insert(row(format!("new-{number}"), number)),
         };
-        Ok(vec![record, write, parent.add("changes", 1)])
+        Ok([record, write].into_iter().chain(raises_by_hand.then(|| parent.add("changes", 1))).collect())
     }
 }
 

@@ -148,6 +148,29 @@ fn a_hundred_events_that_add_a_row_to_one_parent_are_all_applied_once() {
         let [plain, guarded] =
             [Table::new("bookings", ["pk", "sk"]), bookings()].map(|rows| hundred_rows(rows, instances));
         println!("{instances} instances, (ms, requests): {plain:?} without guarded_by, {guarded:?} with it");
-        assert!(guarded.0 < 15_000 && guarded.1 < 2000, "{guarded:?}");
+        assert!(guarded.1 <= if instances == 1 { 100 } else { 310 }, "{guarded:?}");
     }
+}
+
+#[test]
+fn a_batch_that_lists_needs_at_most_twelve_times_the_requests_at_ten_times_its_size() {
+    let requests = |events: usize| {
+        simulate(seeded(1), Waits::Everybody, async |dynamodb| {
+            delay_bookings(&dynamodb, 0);
+            dynamodb.tables().put_value("cars", json!({"id": "c"}));
+            let writes = async |number, reads: Reads| {
+                let slot = list(&reads, &bookings()).await?.len();
+                let total = cars().item("total").add("bookings", 1).or_create();
+                Ok(vec![bookings().insert(row(format!("b-{number}"), slot)), total])
+            };
+            let start = |database| consumer(database, writes);
+            deliver(&dynamodb, [(ms(0), Vec::from_iter(0..events))], start, never_crashes).await;
+            let slots = dynamodb.tables().values::<Row>("bookings").into_iter().map(|row| row.slot);
+            assert!(std::collections::BTreeSet::from_iter(slots).into_iter().eq(0..events));
+            dynamodb.requests()
+        })
+    };
+    let (few, many) = (requests(10), requests(100));
+    println!("requests of 10 and 100 events that list: {few}, {many}");
+    assert!(many <= 12 * few, "{few} {many}");
 }

@@ -10,23 +10,24 @@
 //! 3. Both are guarded by the attribute. So a commit begins after the last one of its table is applied, and only that last one can
 //!    be incomplete. A random stamp makes each value new, also in a parent that is deleted and created again.
 //!
-//! All this is added to the finished action of the user, so no stop and no receipt sees it.
+//! All this is added to the finished action, in the turn of each attempt, so no stop and no receipt sees it. Events that share a
+//! transaction are one commit here, which waits once and names the rows of all.
 
 use std::sync::Arc;
 
-use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
+use aws_sdk_dynamodb::types::{AttributeValue, ConditionCheck, TransactWriteItem, Update};
 use futures::future::try_join_all;
 use tokio::time::Instant;
 
-use super::parent::{Raise, find_raise};
 use crate::database::Database;
 use crate::database::applied::MAX_WAIT;
-use crate::guard::Seen;
+use crate::guard::{Guard, ItemCopy, Seen};
 use crate::store::attributes::string;
-use crate::store::item_id::table_name;
+use crate::store::item_id::{Address, ItemId, table_name};
 use crate::store::schema::{LAST_ROWS, Schema};
 use crate::store::tokens::{clause_of, is_word};
-use crate::store::{CONFLICT, Item, StoreError};
+use crate::store::{CONFLICT, CancelCode, CancelReason, Item, StoreError};
+use crate::table::value::attribute::next_number;
 use crate::table::write::{Action, Origin, Write};
 
 /// The members of [`LAST_ROWS`].
@@ -37,117 +38,213 @@ const TABLES: &str = "tables";
 const ROWS_PER_REQUEST: usize = 10;
 
 /// The write of a parent that gets [`LAST_ROWS`].
+#[derive(Clone)]
 pub(crate) struct ParentWrite {
     table: String,
-    pub(in crate::table) key: Item,
+    key: Item,
     /// Empty if a put only keeps the attribute.
     rows: Vec<Rows>,
-    /// The attribute by which a read of the code guards the write already. Without one, each attempt reads the parent.
-    pub(in crate::table) guarded: Option<Option<AttributeValue>>,
-    /// The action as its author has built it.
-    pub(in crate::table) own: Box<TransactWriteItem>,
-    new: Option<AttributeValue>,
+    /// The number that each attempt increments, because the action cannot take an addition.
+    pub(super) number: Option<String>,
+    /// Whether the action only checks a parent that is missing, because the commit only deletes rows.
+    pub(super) can_be_missing: bool,
 }
 
 /// The rows of one table and one parent that a commit writes.
+#[derive(Clone)]
 struct Rows {
     table: Arc<Schema>,
     keys: Vec<Item>,
-    /// Whether a list of the code has waited for their entry.
-    is_awaited: bool,
+    /// The parent for whose rows a list of the code has waited.
+    awaited: Option<ItemCopy>,
+}
+
+/// What one attempt adds to the action of a [`ParentWrite`].
+pub(in crate::table) struct Renewal {
+    table: String,
+    key: Item,
+    /// `None` if the action only checks that the parent is missing.
+    values: Option<Vec<(String, AttributeValue)>>,
+    /// The guard of the library's own read. There is none if the code's guard has the same values.
+    guard: Option<Guard>,
 }
 
 impl ParentWrite {
-    /// Finds the writes of parents among the `actions` of a commit, and returns them with their positions.
-    pub(in crate::table) fn find(actions: &[Action], seen: &Seen) -> Vec<(usize, Self)> {
-        let mut found: Vec<(usize, Self)> = Vec::new();
-        for action in actions {
-            let Action::Typed(Write { table, parts: Ok(row), .. }) = action else { continue };
-            let Ok(Some(Raise { position, parent, key })) = find_raise(table, row, actions, seen) else { continue };
-            let Some(address) = actions.get(position).and_then(Action::address) else { continue };
-            if found.iter().all(|(known, _)| *known != position) {
-                let guarded = seen.guard(address, Vec::new).and_then(|mut guard| {
-                    guard.attributes.remove(LAST_ROWS).or((guard.exists == Some(false)).then_some(None))
-                });
-                found.push((position, Self::new(&parent.table.name, key, guarded)));
-            }
-            let Some((_, write)) = found.iter_mut().find(|(known, _)| *known == position) else { continue };
-            match write.rows.iter_mut().find(|rows| table_name(&rows.table.name) == table_name(&table.name)) {
-                Some(rows) => rows.keys.push(row.key.clone()),
-                None => {
-                    let is_awaited = seen.of(address).any(|read| {
-                        read.listed.as_ref() == Some(&table.name)
-                            && write.guarded.as_ref().is_some_and(|old| old.as_ref() == last_rows(read.item.as_deref()))
-                    });
-                    write.rows.push(Rows { table: Arc::clone(table), keys: vec![row.key.clone()], is_awaited });
-                }
-            }
-        }
+    pub(super) fn new(table: &str, key: Item) -> Self {
+        Self { table: table.to_owned(), key, rows: Vec::new(), number: None, can_be_missing: false }
+    }
 
-        // The code never gets the attribute, so it cannot put it back.
-        for read in seen.sightings.iter() {
-            let Some(old) = last_rows(read.item.as_deref()) else { continue };
+    /// Adds the other writes of parents that were read. The code never gets the attribute, so it cannot put it back.
+    pub(in crate::table) fn add_keepers(found: &mut Vec<(usize, Self)>, actions: &[Action], seen: &Seen) {
+        for read in seen.sightings.iter().filter(|read| last_rows(read.item.as_deref()).is_some()) {
             let keeps = |action: &Action| {
                 !matches!(action, Action::Typed(Write { origin: Origin::Replacement, .. }))
                     && action.address().is_some_and(|written| written.is_same(read.address()))
             };
             let position = actions.iter().position(keeps).filter(|at| found.iter().all(|(known, _)| known != at));
-            found.extend(position.map(|at| (at, Self::new(&read.table, read.key.clone(), Some(Some(old.clone()))))));
-        }
-        found
-    }
-
-    fn new(table: &str, key: Item, guarded: Option<Option<AttributeValue>>) -> Self {
-        let own = Box::new(TransactWriteItem::builder().build());
-        Self { table: table.to_owned(), key, rows: Vec::new(), guarded, own, new: None }
-    }
-
-    /// Returns it with its built action, unless that leaves the attribute as it is.
-    pub(in crate::table) fn of(self, action: &TransactWriteItem) -> Option<Box<Self>> {
-        let is_needed = !self.rows.is_empty() || action.put.is_some();
-        is_needed.then(|| Box::new(Self { own: Box::new(action.clone()), ..self }))
-    }
-
-    /// Lets the action write the attribute.
-    pub(in crate::table) fn add_to(&self, action: &mut TransactWriteItem) {
-        let Some(new) = self.new.clone() else { return };
-        if let Some(put) = &mut action.put {
-            put.item.insert(LAST_ROWS.to_owned(), new);
-        } else if let Some(update) = &mut action.update {
-            let (name, value) = (format!("#{LAST_ROWS}"), format!(":{LAST_ROWS}"));
-            update.update_expression = with_assignment(&update.update_expression, &format!("{name} = {value}"));
-            update.expression_attribute_names.get_or_insert_default().insert(name, LAST_ROWS.to_owned());
-            update.expression_attribute_values.get_or_insert_default().insert(value, new);
+            found.extend(position.map(|at| (at, Self::new(&read.table, Item::clone(&read.key)))));
         }
     }
 
-    /// Waits for the rows that the parent names, and decides the new attribute. Returns the old one.
-    pub(in crate::table) async fn renew(&mut self, database: &Database) -> Result<Option<AttributeValue>, StoreError> {
-        let old = match &self.guarded {
-            Some(old) => old.clone(),
-            None => {
-                let parent = database.get(&self.table, self.key.clone()).await.map_err(with_permission)?;
-                last_rows(parent.as_ref()).cloned()
+    /// Returns whether its built action can change the attribute.
+    pub(in crate::table) fn is_needed(&self, action: &TransactWriteItem) -> bool {
+        !self.rows.is_empty() || action.put.is_some()
+    }
+
+    pub(in crate::table) fn id(&self) -> ItemId {
+        ItemId::new(&self.table, &self.key)
+    }
+
+    pub(super) fn add_row(&mut self, table: &Arc<Schema>, key: Item, seen: &Seen) {
+        let mut reads = seen.of(Address { table: &self.table, attributes: &self.key, is_key: true });
+        let awaited = reads.find(|read| read.listed.as_ref() == Some(&table.name)).map(|read| read.item.clone());
+        drop(reads);
+        self.add_rows(Rows { table: Arc::clone(table), keys: vec![key], awaited });
+    }
+
+    /// Adds the rows of another event in the same transaction.
+    pub(in crate::table) fn join(&mut self, other: &Self) {
+        other.rows.iter().cloned().for_each(|rows| self.add_rows(rows));
+    }
+
+    fn add_rows(&mut self, new: Rows) {
+        match self.rows.iter_mut().find(|rows| table_name(&rows.table.name) == table_name(&new.table.name)) {
+            // The writes of one row can fold, and `TransactGetItems` refuses a key that it gets twice.
+            Some(rows) => {
+                for key in new.keys {
+                    let address = |attributes| Address { table: "", attributes, is_key: true };
+                    if !rows.keys.iter().any(|known| address(known).is_same(address(&key))) {
+                        rows.keys.push(key);
+                    }
+                }
             }
-        };
-        if self.rows.is_empty() {
-            self.new.clone_from(&old);
-            return Ok(old);
+            None => self.rows.push(new),
         }
-        let mut entries = entries(old.as_ref()).cloned().unwrap_or_default();
-        for Rows { table, keys, is_awaited } in &self.rows {
+    }
+
+    /// Returns whether its action can be folded with those of other events.
+    pub(in crate::table) fn can_be_shared(&self, guard: Option<&Guard>) -> bool {
+        !self.rows.is_empty()
+            && self.number.is_none()
+            && !self.can_be_missing
+            && guard.is_none_or(|guard| !self.is_known_from(guard))
+    }
+
+    /// Returns whether a guard of the code says all that an attempt must know about the parent.
+    pub(in crate::table) fn is_known_from(&self, guard: &Guard) -> bool {
+        guard.exists == Some(false) || self.needed_names().all(|name| guard.attributes.contains_key(name))
+    }
+
+    fn needed_names(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(LAST_ROWS).chain(self.number.as_deref())
+    }
+
+    pub(in crate::table) async fn read(&self, database: &Database) -> Result<Option<Item>, StoreError> {
+        database.get(&self.table, self.key.clone()).await.map_err(with_permission)
+    }
+
+    /// Waits for the rows that the parent names, and decides the new attribute. `own` is the guard of the code.
+    pub(in crate::table) async fn renew(
+        &self,
+        database: &Database,
+        own: Option<&Guard>,
+    ) -> Result<Renewal, StoreError> {
+        let mut renewal = Renewal { table: self.table.clone(), key: self.key.clone(), values: None, guard: None };
+        if own.is_none_or(|guard| !self.is_known_from(guard)) {
+            let (parent, mut guard) = (self.read(database).await?, Guard::new(key_name(&self.key)));
+            self.needed_names().for_each(|name| guard.keep(name, parent.as_ref()));
+            renewal.guard = Some(Guard { exists: self.can_be_missing.then_some(parent.is_some()), ..guard });
+        }
+        let known = renewal.guard.as_ref().or(own);
+        if self.can_be_missing && known.is_some_and(|known| known.exists == Some(false)) {
+            return Ok(renewal);
+        }
+        let old = |name: &str| known?.attributes.get(name)?.as_ref();
+        let mut values = Vec::new();
+        values.extend(self.name_rows(database, old(LAST_ROWS)).await?.map(|new| (LAST_ROWS.to_owned(), new)));
+        if let Some(name) = &self.number {
+            values.push((name.clone(), next_number(old(name)).map_err(|problem| renewal.error(problem))?));
+        }
+        Ok(Renewal { values: Some(values), ..renewal })
+    }
+
+    /// Returns the new attribute, once the rows that the `old` one names are applied.
+    async fn name_rows(
+        &self,
+        database: &Database,
+        old: Option<&AttributeValue>,
+    ) -> Result<Option<AttributeValue>, StoreError> {
+        if self.rows.is_empty() {
+            return Ok(old.cloned());
+        }
+        let mut entries = entries(old).cloned().unwrap_or_default();
+        for Rows { table, keys, awaited } in &self.rows {
+            let is_awaited = awaited.as_ref().is_some_and(|parent| last_rows(parent.as_deref()) == old);
             if let Some(partition) = keys.first().and_then(|key| key.get(&table.partition_key)).filter(|_| !is_awaited)
             {
-                database.await_rows(table, partition, old.as_ref()).await?;
+                database.await_rows(table, partition, old).await?;
             }
             let sort_key = |key: &Item| table.sort_key.as_ref().and_then(|name| key.get(name)).cloned();
             let sort_keys = keys.iter().map(|key| sort_key(key).unwrap_or(AttributeValue::Null(true)));
             entries.insert(table_name(&table.name).to_owned(), AttributeValue::L(sort_keys.collect()));
         }
         let members = [(STAMP, string(database.new_id())), (TABLES, AttributeValue::M(entries))];
-        self.new = Some(AttributeValue::M(members.map(|(name, value)| (name.to_owned(), value)).into()));
-        Ok(old)
+        Ok(Some(AttributeValue::M(members.map(|(name, value)| (name.to_owned(), value)).into())))
     }
+}
+
+impl Renewal {
+    pub(in crate::table) fn add_to(&self, action: &mut TransactWriteItem) -> Result<(), StoreError> {
+        let Some(values) = &self.values else {
+            let check = ConditionCheck::builder().table_name(&self.table).set_key(Some(self.key.clone()));
+            let check = check.condition_expression("").build().map_err(|error| self.error(error))?;
+            *action = TransactWriteItem::builder().condition_check(check).build();
+            Guard { exists: Some(false), ..Guard::new(key_name(&self.key)) }.add_to(action);
+            return Ok(());
+        };
+        // The put of a struct that has only its key, and no change, is a check.
+        if let Some(check) = action.condition_check.take() {
+            let update = Update::builder()
+                .table_name(check.table_name)
+                .set_key(Some(check.key))
+                .update_expression("")
+                .condition_expression(check.condition_expression)
+                .set_expression_attribute_names(check.expression_attribute_names)
+                .set_expression_attribute_values(check.expression_attribute_values)
+                .set_return_values_on_condition_check_failure(check.return_values_on_condition_check_failure);
+            action.update = Some(update.build().map_err(|error| self.error(error))?);
+        }
+        for (position, (name, value)) in values.iter().cloned().enumerate() {
+            if let Some(put) = &mut action.put {
+                put.item.insert(name, value);
+            } else if let Some(update) = &mut action.update {
+                let [alias, placeholder] = ['#', ':'].map(|sign| format!("{sign}oncebox_{position}"));
+                update.update_expression =
+                    with_assignment(&update.update_expression, &format!("{alias} = {placeholder}"));
+                update.expression_attribute_names.get_or_insert_default().insert(alias, name);
+                update.expression_attribute_values.get_or_insert_default().insert(placeholder, value);
+            }
+        }
+        if self.guard.as_ref().is_none_or(|guard| guard.add_to(action)) {
+            return Ok(());
+        }
+        Err(self
+            .error("the write of a parent has no room for one more condition; read or test fewer of its attributes"))
+    }
+
+    /// Returns whether its action has failed because the parent is no longer as the library has read it.
+    pub(in crate::table) fn has_lost(&self, reason: &CancelReason) -> bool {
+        reason.code == CancelCode::ConditionalCheckFailed
+            && self.guard.as_ref().is_some_and(|guard| !guard.holds(reason.item.as_ref()))
+    }
+
+    fn error(&self, problem: impl Into<crate::Error>) -> StoreError {
+        StoreError::new("TransactWriteItems", &self.table, "request", problem)
+    }
+}
+
+fn key_name(key: &Item) -> &str {
+    key.keys().min().map_or("", String::as_str)
 }
 
 impl Database {

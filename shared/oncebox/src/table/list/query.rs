@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
+use super::declared::note_guard;
 use super::key_range::{KeyRange, bytes};
 use super::last_rows::last_rows;
 use super::page_size::{MAX_PAGE_BYTES, response_bytes};
@@ -100,8 +101,8 @@ const INDEX: &str = "through an index, which can be out of date; take only keys 
                      decide by them";
 const SCAN: &str = "with a scan, to which others can add items; take only keys from it, read those items with get_item, and \
                     decide by them";
-const NO_PARENT: &str = "a list, to which others can add rows; declare the table with .guarded_by(&parents, \"changes\"), and \
-                         add 1 to that number in every commit that writes a row";
+const NO_PARENT: &str = "a list, to which others can add rows; declare the table with .guarded_by(&parents, \"changes\") in \
+                         every function that lists or writes its rows";
 
 /// One page of a [`List`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -255,12 +256,24 @@ impl List {
         self.table.0.key_names().filter_map(attribute).collect()
     }
 
-    /// Returns the sightings of one of its items, which the filters have seen too.
-    pub(crate) fn sightings(&self, item: Item, view: View) -> impl Iterator<Item = Sighting> {
-        let read = Sighting::new(&self.table.0, self.key_of(&item), Some(Arc::new(item)), view);
-        let read = Sighting { checked_table: None, ..read };
-        let filtered = |filter: &Filter| Sighting { view: filter.view, is_received: false, ..read.clone() };
-        self.filters.iter().map(filtered).collect::<Vec<_>>().into_iter().chain([read])
+    /// Returns the sighting of one of its items. It needs no check, because the parent stands for it.
+    pub(crate) fn sighting(&self, item: Item, view: View) -> Sighting {
+        Sighting { checked_table: None, ..Sighting::new(&self.table.0, self.key_of(&item), Some(Arc::new(item)), view) }
+    }
+
+    /// Puts before each of these sightings what the filters have seen of its item.
+    pub(crate) fn with_filters(&self, rows: Vec<Sighting>) -> Vec<Sighting> {
+        if self.filters.is_empty() {
+            return rows;
+        }
+        let mut all = Vec::new();
+        for row in rows {
+            let filtered =
+                |filter: &Filter| Sighting { view: filter.view, is_received: false, parses: None, ..row.clone() };
+            all.extend(self.filters.iter().map(filtered));
+            all.push(row);
+        }
+        all
     }
 
     /// Returns what a commit needs to check this list.
@@ -275,6 +288,14 @@ impl List {
         let parent = parent.as_ref().map_err(|problem| self.error("request", problem.clone()))?;
         let key =
             parent.key(partition).map_err(|problem| self.error("request", format!("of the parent, {problem}")))?;
+        note_guard(self.table.name(), || {
+            let (list, parent) = (self.clone(), key.clone());
+            Box::new(move |key| {
+                key.get(&list.table.0.partition_key) == list.partition.as_ref()
+                    && list.is_in_range(key)
+                    && *key != parent
+            })
+        });
         Ok(ListCheck::Parent(Box::new(Sighting {
             number: Some(parent.number.clone()),
             listed: Some(self.table.name().to_owned()),

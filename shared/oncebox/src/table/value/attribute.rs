@@ -113,6 +113,11 @@ pub(in crate::table) fn numeric(value: &AttributeValue) -> Option<BigDecimal> {
     parse(value.as_n().or_else(|_| value.as_s()).ok()?).ok()
 }
 
+/// Returns the number that follows a stored one. A missing one counts as 0.
+pub(in crate::table) fn next_number(old: Option<&AttributeValue>) -> Result<AttributeValue, String> {
+    number_text(&(old.and_then(numeric).unwrap_or_default() + BigDecimal::from(1))).map(AttributeValue::N)
+}
+
 fn parse(text: &str) -> Result<BigDecimal, String> {
     if let Ok(integer) = text.parse::<i64>() {
         return Ok(integer.into());

@@ -146,6 +146,11 @@ pub(super) fn reading<T>(parsed: &Item, stored: &Item, parse: impl FnOnce() -> O
     Some(value)
 }
 
+/// Lets each [`Rest`] skip its fields in the parses of `check`, as a struct without one would.
+pub(in crate::table) fn as_if_absent(check: impl FnOnce()) {
+    READ.sync_scope(RefCell::default(), check);
+}
+
 /// The stored fields at any depth, by the address of their name in the parsed item.
 type Index<'a> = HashMap<usize, (&'a String, &'a AttributeValue)>;
 

@@ -50,8 +50,8 @@ fn unwrap_numbers(value: &mut AttributeValue) {
     let fits = |digits: &str| digits.parse().is_ok_and(|number| storable(&number).is_ok());
     match value {
         AttributeValue::L(values) => values.iter_mut().for_each(unwrap_numbers),
-        AttributeValue::M(members) => match members.get("$serde_json::private::Number") {
-            Some(AttributeValue::S(digits)) if members.len() == 1 && fits(digits) => {
+        AttributeValue::M(members) => match members.iter().next().filter(|_| members.len() == 1) {
+            Some((name, AttributeValue::S(digits))) if name == "$serde_json::private::Number" && fits(digits) => {
                 *value = AttributeValue::N(digits.clone());
             }
             _ => members.values_mut().for_each(unwrap_numbers),

@@ -1,0 +1,44 @@
+//! Lets a system test find a function that writes the rows of a list without `guarded_by`. A deployed function cannot know how
+//! the others declare a table.
+
+use std::cell::RefCell;
+
+use crate::store::Item;
+use crate::table::write::{Action, Write};
+
+/// Tells whether the item with a key is a row of a guarded list.
+type Covers = Box<dyn Fn(&Item) -> bool>;
+
+#[derive(Default)]
+struct Uses {
+    guarded: Vec<(String, Covers)>,
+    /// The table and the key of each typed write without a guard.
+    unguarded: Vec<(String, Item)>,
+}
+
+tokio::task_local! {
+    static USES: RefCell<Uses>;
+}
+
+/// Runs functions on this thread, and returns a table whose rows one of them guards and one writes without that guard.
+#[doc(hidden)]
+pub fn find_unguarded_writer<T>(functions: impl FnOnce() -> T) -> (T, Option<String>) {
+    let (output, Uses { guarded, unguarded }) =
+        USES.sync_scope(RefCell::default(), || (functions(), USES.with(RefCell::take)));
+    let is_row = |(table, key): &(String, Item)| guarded.iter().any(|(of, covers)| of == table && covers(key));
+    (output, unguarded.into_iter().find(is_row).map(|(table, _)| table))
+}
+
+pub(super) fn note_guard(table: &str, covers: impl FnOnce() -> Covers) {
+    _ = USES.try_with(|uses| uses.borrow_mut().guarded.push((table.to_owned(), covers())));
+}
+
+pub(super) fn note_writes(actions: &[Action]) {
+    let unguarded = actions.iter().filter_map(|action| match action {
+        Action::Typed(Write { table, parts: Ok(row), .. }) if table.parent.is_none() && !row.is_check() => {
+            Some((table.name.clone(), row.key.clone()))
+        }
+        Action::Typed(_) | Action::Sdk(_) => None,
+    });
+    _ = USES.try_with(|uses| uses.borrow_mut().unguarded.extend(unguarded));
+}

@@ -1,0 +1,180 @@
+//! Lets a commit that writes rows increment the number of their parent, unless it changes that parent already.
+//!
+//! An update or a check of the parent gets the addition that its author could have written, so receipts and folding need no rule for
+//! it. A write that cannot take an addition gets its number with each attempt, from [`ParentWrite`].
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
+use bigdecimal::Signed;
+
+use super::declared::note_writes;
+use super::last_rows::ParentWrite;
+use crate::guard::{Seen, updated_names};
+use crate::mistakes::Mistake;
+use crate::store::Item;
+use crate::store::item_id::Address;
+use crate::store::schema::{Parent, Schema};
+use crate::store::tokens::tokens;
+use crate::table::condition::comparison::Condition;
+use crate::table::value::attribute::{next_number, numeric};
+use crate::table::write::{Action, Creation, Edit, Operation, Origin, Parts, Write};
+
+/// Changes and adds the writes of parents, and returns them with their positions.
+pub(in crate::table) fn raise_parents(
+    actions: &mut Vec<Action>,
+    seen: &Seen,
+) -> Result<Vec<(usize, ParentWrite)>, String> {
+    note_writes(actions);
+    let mut found: Vec<(usize, ParentWrite)> = Vec::new();
+    // A parent can be a row of another list. Its action comes here once, when it begins to write.
+    let mut open = VecDeque::from_iter((0..).zip(&*actions).filter(|(_, action)| is_row(action)).map(|(at, _)| at));
+    while let Some(Action::Typed(Write { table, parts: Ok(row), .. })) = open.pop_front().and_then(|at| actions.get(at))
+    {
+        let (table, row_key, is_delete) =
+            (Arc::clone(table), row.key.clone(), matches!(row.operation, Operation::Delete));
+        let Some((parent, key)) = parent_of(&table, row)? else { continue };
+        let address = Address { table: &parent.table.name, attributes: &key, is_key: true };
+        let is_parent = |action: &Action| action.address().is_some_and(|written| written.may_be_same(address));
+        let position = actions.iter().position(is_parent).unwrap_or_else(|| {
+            actions.push(Action::Typed(Write::new(&parent.table, Ok((key.clone(), Operation::Update(Vec::new()))))));
+            actions.len() - 1
+        });
+        let Some(action) = actions.get_mut(position) else { continue };
+        if found.iter().all(|(known, _)| *known != position) {
+            let (was_row, mut write) = (is_row(action), ParentWrite::new(&parent.table.name, key));
+            if !parent.is_changed_by(action, seen) {
+                parent.raise(action, &mut write, seen)?;
+            }
+            open.extend((!was_row && is_row(action)).then_some(position));
+            found.push((position, write));
+        }
+        let Some((_, write)) = found.iter_mut().find(|(known, _)| *known == position) else { continue };
+        write.add_row(&table, row_key, seen);
+        write.can_be_missing &= is_delete;
+        if !is_delete && is_for_missing_item(action) {
+            return Err(parent.problem("requires that this parent is missing; insert the parent instead"));
+        }
+    }
+    Ok(found)
+}
+
+/// Returns whether an action writes an item of a table with `guarded_by`.
+fn is_row(action: &Action) -> bool {
+    matches!(action, Action::Typed(Write { table, parts: Ok(row), .. }) if table.parent.is_some() && !row.is_check())
+}
+
+fn is_for_missing_item(action: &Action) -> bool {
+    matches!(action, Action::Typed(Write { creation: Creation::Never, parts: Ok(parts), .. })
+        if parts.conditions.iter().any(|(_, condition)| matches!(condition, Condition::Missing)))
+}
+
+/// Returns the parent of a row with its key. In a table that holds both, the parent is no row.
+fn parent_of<'a>(table: &'a Schema, row: &Parts) -> Result<Option<(&'a Parent, Item)>, String> {
+    let (Some(parent), Some(partition)) = (&table.parent, row.key.get(&table.partition_key)) else { return Ok(None) };
+    let parent = match parent {
+        Ok(parent) => parent,
+        // Every event would fail until the code is corrected, so none may be quarantined.
+        Err(problem) => {
+            Mistake::ArgumentIgnored.report(problem);
+            return Ok(None);
+        }
+    };
+    let key = parent
+        .key(partition)
+        .map_err(|problem| format!("a write to table {:?} is invalid: of its parent, {problem}", table.name))?;
+    let is_parent =
+        row.address(table).may_be_same(Address { table: &parent.table.name, attributes: &key, is_key: true });
+    Ok((!is_parent).then_some((parent, key)))
+}
+
+impl Parent {
+    /// Lets an action on the parent increment its number.
+    fn raise(&self, action: &mut Action, write: &mut ParentWrite, seen: &Seen) -> Result<(), String> {
+        let (parts, origin, creation) = match action {
+            Action::Typed(Write { parts: Ok(parts), origin, creation, .. }) => (parts, origin, creation),
+            // It fails the commit with its own cause.
+            Action::Typed(_) => return Ok(()),
+            Action::Sdk(action) if action.condition_check.is_some() => {
+                return Err(self.problem("has the SDK's check of this parent; check it with table.item(key) instead"));
+            }
+            Action::Sdk(_) => {
+                write.number = Some(self.number.clone());
+                return Ok(());
+            }
+        };
+        let read = seen.of(parts.address(&self.table)).next().and_then(|read| read.item.as_deref());
+        let is_guarded = self.guarded_number(parts, seen).is_some();
+        let holds_if_missing = parts.conditions.iter().all(|(_, condition)| condition.holds(None));
+        let changes_it = || self.problem("changes that attribute in another way; leave it to oncebox");
+        match &mut parts.operation {
+            Operation::Update(edits) if edits.iter().any(|(name, _)| *name == self.number) => return Err(changes_it()),
+            Operation::Update(edits) => {
+                if *creation != Creation::Allowed && edits.iter().all(|(_, edit)| matches!(edit, Edit::Remove)) {
+                    (*creation, write.can_be_missing) = (Creation::Never, holds_if_missing && read.is_none());
+                }
+                edits.push((self.number.clone(), Edit::Add { amount: 1.into(), floor: None, is_subtraction: false }));
+            }
+            Operation::Put(item) => {
+                let old = read.and_then(|read| read.get(&self.number));
+                match item.get_mut(&self.number).filter(|_| is_guarded) {
+                    Some(new) if numeric(new) == old.and_then(numeric) => *new = next_number(old)?,
+                    Some(_) if matches!(origin, Origin::Put(_)) => return Err(changes_it()),
+                    _ => write.number = Some(self.number.clone()),
+                }
+            }
+            Operation::Delete => {}
+        }
+        Ok(())
+    }
+
+    fn problem(&self, cause: &str) -> String {
+        format!(
+            "a commit that writes a row must increment {:?} of its parent in table {:?}, but this one {cause}",
+            self.number, self.table.name
+        )
+    }
+
+    /// Returns the number by which a read of the code guards a write.
+    fn guarded_number(&self, parts: &Parts, seen: &Seen) -> Option<Option<AttributeValue>> {
+        seen.guard(parts.address(&self.table), Vec::new)?.attributes.remove(&self.number)
+    }
+
+    /// Returns whether an action on the parent item makes the check of every earlier list false.
+    fn is_changed_by(&self, action: &Action, seen: &Seen) -> bool {
+        match action {
+            Action::Typed(Write { parts: Ok(parts), .. }) => self.is_changed_by_parts(parts, seen),
+            Action::Typed(_) => false,
+            Action::Sdk(action) => self.is_changed_by_sdk(action),
+        }
+    }
+
+    fn is_changed_by_parts(&self, parts: &Parts, seen: &Seen) -> bool {
+        let is_absent = |(name, condition): &(String, Condition)| {
+            *name == self.table.partition_key && matches!(condition, Condition::Missing)
+        };
+        let is_new = parts.conditions.iter().any(is_absent)
+            || seen.of(parts.address(&self.table)).next().is_some_and(|read| read.item.is_none());
+        // A number that is set is higher only if the write is guarded by the old one.
+        let is_higher = |new: &AttributeValue| {
+            self.guarded_number(parts, seen).is_some_and(|old| numeric(new) > old.as_ref().and_then(numeric))
+        };
+        match &parts.operation {
+            Operation::Delete => true,
+            Operation::Put(item) => is_new || item.get(&self.number).is_some_and(is_higher),
+            Operation::Update(edits) => edits.iter().any(|(name, edit)| match edit {
+                Edit::Add { amount, .. } => is_new || *name == self.number && amount.is_positive(),
+                Edit::Set(value) => is_new || *name == self.number && is_higher(value),
+                Edit::Remove => false,
+            }),
+        }
+    }
+
+    fn is_changed_by_sdk(&self, action: &TransactWriteItem) -> bool {
+        let condition = action.put.as_ref().and_then(|put| put.condition_expression()).map(tokens);
+        action.delete.is_some()
+            || action.update.as_ref().is_some_and(|update| updated_names(update).contains(&self.number.as_str()))
+            || condition.is_some_and(|condition| condition.first() == Some(&"attribute_not_exists"))
+    }
+}
