@@ -9,7 +9,7 @@ use oncebox::inbox::{IdempotentRequest, InboxTable};
 use oncebox::outbox::{CommitError, Outbox, Transaction};
 use oncebox::time::RandomIds;
 use oncebox_testing::{Fault, Operation, PausedClock, SqsBatch, item, number, text};
-use oncebox_tests::{Paid, WriteOnly, sdk_action};
+use oncebox_tests::{Paid, sdk_action, write_only};
 
 use crate::system::{System, message, with_other_data};
 
@@ -77,7 +77,7 @@ async fn a_new_inbox_remembers_its_events_without_the_old_one() {
 
 async fn post(system: &System, inbox: &InboxTable, key: &str, body: &str) -> Result<(), CommitError> {
     let request = IdempotentRequest::new("order-api", "iam:a", &key.parse().unwrap(), body).response("order 2");
-    let database = Database::new(WriteOnly(system.store.clone())).with_time(PausedClock::start(), RandomIds);
+    let database = Database::new(write_only(system.store.clone())).with_time(PausedClock::start(), RandomIds);
     let outbox = Outbox::new(database, "outbox", "/shop").inbox_in(inbox.clone());
     outbox.commit(Transaction::new().idempotent(request).emit(Paid { account: "a".to_owned() })).await.map(drop)
 }

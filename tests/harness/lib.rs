@@ -32,7 +32,7 @@ pub use tables::{IndexSpec, TableSpec, create_table};
 pub use aws_sdk_dynamodb;
 pub use futures::future::Either;
 pub use oncebox;
-pub use write_only::WriteOnly;
+pub use write_only::write_only;
 
 /// Returns the whole case of a test that computes for long in `make check-whole`, and otherwise the smaller one.
 pub fn case<T>(smaller: T, whole: T) -> T {

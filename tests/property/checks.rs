@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
-use oncebox::dynamodb::{Item, Store};
+use oncebox::dynamodb::Item;
 use oncebox::event::Envelope;
+use oncebox_testing::hook::Hook;
 use proptest::prelude::*;
 
 use crate::faults::FaultyStore;
@@ -37,7 +38,7 @@ fn number(item: &Item, name: &str) -> u64 {
 
 impl State {
     pub(crate) async fn read(store: &FaultyStore) -> Self {
-        let items = async |table| store.scan(table, None, None).await.unwrap().items;
+        let items = async |table| store.inner().scan(table, None, None).await.unwrap().items;
         let mut effects = items("effects").await;
         effects.sort_by_key(|row| number(row, "run"));
         let quarantine = items("quarantine").await;

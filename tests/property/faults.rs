@@ -4,10 +4,10 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use aws_sdk_dynamodb::operation::query::QueryInput;
-use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
+use aws_sdk_dynamodb::types::{TransactWriteItem, Update};
 use futures::future::BoxFuture;
-use oncebox::dynamodb::{CancelCode, CancelReason, Item, Page, Query, Store, StoreError, WriteError};
+use oncebox::dynamodb::{CancelCode, CancelReason, Item, Store, StoreError, WriteError};
+use oncebox_testing::hook::Hook;
 use oncebox_testing::{Fault, Operation, ScriptedStore};
 use oncebox_tests::on_its_way;
 
@@ -129,7 +129,11 @@ fn inbox_key(action: &TransactWriteItem) -> Option<String> {
     put.item()["pk"].as_s().ok().cloned()
 }
 
-impl Store for FaultyStore {
+impl Hook for FaultyStore {
+    fn inner(&self) -> &dyn Store {
+        &self.store
+    }
+
     fn transact<'a>(
         &'a self,
         actions: Vec<TransactWriteItem>,
@@ -147,40 +151,5 @@ impl Store for FaultyStore {
     fn update(&self, update: Update) -> BoxFuture<'_, Result<(), WriteError>> {
         let store = self.store.clone();
         self.send(Operation::Update, &[], "", async move { store.update(update).await })
-    }
-
-    fn put(&self, put: Put) -> BoxFuture<'_, Result<(), WriteError>> {
-        self.store.put(put)
-    }
-
-    fn scan<'a>(
-        &'a self,
-        table: &'a str,
-        index: Option<&'a str>,
-        start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
-        self.store.scan(table, index, start)
-    }
-
-    fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        self.store.query(query, start)
-    }
-
-    fn query_due<'a>(
-        &'a self,
-        table: &'a str,
-        shard: u8,
-        until: i64,
-        start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
-        self.store.query_due(table, shard, until, start)
-    }
-
-    fn list(&self, request: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
-        self.store.list(request)
-    }
-
-    fn delete_batch<'a>(&'a self, table: &'a str, keys: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
-        self.store.delete_batch(table, keys)
     }
 }

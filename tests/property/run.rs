@@ -8,6 +8,7 @@ use futures::future::join_all;
 use oncebox::consumer::Consumer;
 use oncebox::dynamodb::{Database, Store};
 use oncebox::time::Clock;
+use oncebox_testing::hook::Hooked;
 use oncebox_testing::{CountedIds, MemoryQueue, MemoryStore, PausedClock};
 use oncebox_tests::Dynoxide;
 use proptest::prelude::*;
@@ -33,7 +34,7 @@ impl World {
     fn new(scenario: &Scenario, store: impl Store) -> Self {
         let (store, clock) = (FaultyStore::new(store, &scenario.calls), PausedClock::start());
         let (delays, runs) = (MemoryQueue::default(), SharedRuns::default());
-        let database = Database::new(store.clone()).with_time(clock.clone(), CountedIds::default());
+        let database = Database::new(Hooked(store.clone())).with_time(clock.clone(), CountedIds::default());
         let database = database.with_backoff(Duration::from_millis(20), Duration::from_millis(400));
         let consumers = (0..scenario.consumers).map(|_| consumer(scenario, &database, &delays, &runs)).collect();
         Self { store, clock, delays, consumers }

@@ -4,13 +4,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use aws_sdk_dynamodb::operation::query::QueryInput;
-use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use oncebox::dynamodb::{Item, Page, Query, Store, StoreError, WriteError};
+use oncebox::dynamodb::Store;
 use oncebox::outbox::Destination;
 use oncebox::relay::{OutboundMessage, PublishError, Publisher, Relay, Sweeper};
+use oncebox_testing::hook::{Hook, Hooked};
 use oncebox_testing::{Fault, Operation, database, number};
 use tokio::time::{Instant, sleep};
 
@@ -26,56 +25,23 @@ fn after<'a, T>(millis: u64, call: impl Future<Output = T> + Send + 'a) -> BoxFu
 #[derive(Debug)]
 struct TimedStore<S>(S);
 
-impl<S: Store> Store for TimedStore<S> {
-    fn transact<'a>(
+impl<S: Store> Hook for TimedStore<S> {
+    fn inner(&self) -> &dyn Store {
+        &self.0
+    }
+
+    fn around<'a, T: 'a>(
         &'a self,
-        actions: Vec<TransactWriteItem>,
-        token: &'a str,
-    ) -> BoxFuture<'a, Result<(), WriteError>> {
-        after(15, self.0.transact(actions, token))
-    }
-
-    fn put(&self, put: Put) -> BoxFuture<'_, Result<(), WriteError>> {
-        after(6, self.0.put(put))
-    }
-
-    fn update(&self, update: Update) -> BoxFuture<'_, Result<(), WriteError>> {
-        after(6, self.0.update(update))
-    }
-
-    fn get<'a>(&'a self, table: &'a str, key: Item) -> BoxFuture<'a, Result<Option<Item>, StoreError>> {
-        after(4, self.0.get(table, key))
-    }
-
-    fn scan<'a>(
-        &'a self,
-        table: &'a str,
-        index: Option<&'a str>,
-        start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
-        after(20, self.0.scan(table, index, start))
-    }
-
-    fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        after(20, self.0.query(query, start))
-    }
-
-    fn query_due<'a>(
-        &'a self,
-        table: &'a str,
-        shard: u8,
-        until: i64,
-        start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
-        after(20, self.0.query_due(table, shard, until, start))
-    }
-
-    fn list(&self, request: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
-        after(20, self.0.list(request))
-    }
-
-    fn delete_batch<'a>(&'a self, table: &'a str, keys: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
-        after(15, self.0.delete_batch(table, keys))
+        kind: Operation,
+        send: impl FnOnce() -> BoxFuture<'a, T> + Send + 'a,
+    ) -> BoxFuture<'a, T> {
+        let millis = match kind {
+            Operation::Get => 4,
+            Operation::Put | Operation::Update => 6,
+            Operation::Transact | Operation::DeleteBatch => 15,
+            Operation::Scan | Operation::Query => 20,
+        };
+        after(millis, send())
     }
 }
 
@@ -112,7 +78,7 @@ impl Publisher for TimedPublisher {
 
 fn timed() -> (Fixture, Arc<TimedPublisher>) {
     let (mut fixture, publisher) = (Fixture::new(), Arc::<TimedPublisher>::default());
-    fixture.database = database(TimedStore(fixture.memory.clone()));
+    fixture.database = database(Hooked(TimedStore(fixture.memory.clone())));
     fixture.relay = Relay::new(fixture.database.clone(), publisher.clone(), "outbox", ROUTES.parse().unwrap());
     (fixture, publisher)
 }
@@ -216,7 +182,7 @@ async fn the_relay_waits_only_for_a_throttled_update_that_the_sweeper_cannot_rep
 async fn a_silent_scan_or_delete_is_sent_again() {
     for operation in [Operation::Scan, Operation::DeleteBatch] {
         let fixture = Fixture::new();
-        let database = database(TimedStore(fixture.store.clone()));
+        let database = database(Hooked(TimedStore(fixture.store.clone())));
         fixture.write("Standard", ["a-1"]);
         sleep(Duration::from_secs(600)).await;
         fixture.store.before(operation, std::future::pending);

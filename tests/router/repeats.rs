@@ -13,7 +13,7 @@ use oncebox::dynamodb::{CancelCode, CancelReason};
 use oncebox::operations::{EnvParts, Wired};
 use oncebox::prelude::*;
 use oncebox_testing::{Fault, HttpRequest, MemoryStore, ScriptedTransport, aws_config, database, item, text};
-use oncebox_tests::WriteOnly;
+use oncebox_tests::write_only;
 use serde_json::{Value, json};
 
 use crate::shop::{Order, assert_replay, given, last, order, place, routes, shop, then_problem, with_routes};
@@ -125,7 +125,7 @@ async fn a_repeated_request_gets_the_first_response_after_any_refusal_in_any_inb
         for path in ["/closure", "/handler", "/answered", "/invalid", "/earlier"] {
             let store =
                 MemoryStore::new().table("orders", ["id"]).table("app", ["PK", "SK"]).table("old", ["pk", "sk"]);
-            let database = database(WriteOnly(store.clone()));
+            let database = database(write_only(store.clone()));
             let send = async |settings: &[(&'static str, &'static str)], is_closed: bool, key: &str| {
                 let settings = [
                     settings,
@@ -301,7 +301,7 @@ fn the_stored_row_stays_the_same_in_every_release() {
     let (row, id): (Value, _) =
         (api.kit().memory().values("inbox").remove(0), api.body()["id"].as_str().unwrap().to_owned());
     assert_eq!((&row["pk"], &row["response"]), (&json!("shop#jwt:test%23ann#k"), &json!(api.body().to_string())));
-    assert_eq!(row["content_hash"], "331e55b43c5ea0c7bec67356ae929a83a130814b92fc2cdb0e8d3105460785dc");
+    assert_eq!([&row["content_hash"], &row["oncebox_request_hash"]], ["EXACT"; 2]);
     let head = json!({ "status": 202, "headers": [["content-type", "application/json"], ["location", format!("/orders/{id}")]] });
     assert_eq!(serde_json::from_str::<Value>(row["response_head"].as_str().unwrap()).unwrap(), head);
 }

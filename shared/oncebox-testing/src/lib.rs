@@ -61,6 +61,8 @@
 #![allow(clippy::panic, clippy::expect_used, reason = "the checks of a test panic")]
 
 pub mod examples;
+#[doc(hidden)]
+pub mod hook;
 mod invocation;
 mod items;
 mod kit;

@@ -4,16 +4,16 @@ use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use aws_sdk_dynamodb::operation::query::QueryInput;
-use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
+use aws_sdk_dynamodb::types::{Put, TransactWriteItem};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::dynamodb::CancelCode::{ConditionalCheckFailed, None as Passed, TransactionConflict};
-use oncebox::dynamodb::{Item, Page, Query, Store, StoreError, Table, WriteError};
+use oncebox::dynamodb::{Store, Table, WriteError};
 use oncebox::effect::{Effects, OnConditionFailed, Reads};
 use oncebox::event::Message;
 use oncebox::outbox::{CommitError, Outbox, Transaction};
+use oncebox_testing::hook::{Hook, Hooked};
 use oncebox_testing::{
     Call, Fault, MemoryStore, Operation, PausedClock, Scenario, ScriptedStore, SqsBatch, database, item, number, text,
 };
@@ -127,7 +127,11 @@ impl Remote {
     }
 }
 
-impl Store for Remote {
+impl Hook for Remote {
+    fn inner(&self) -> &dyn Store {
+        &self.store
+    }
+
     fn transact<'a>(
         &'a self,
         actions: Vec<TransactWriteItem>,
@@ -139,49 +143,6 @@ impl Store for Remote {
         }
         self.store.transact(actions, token)
     }
-
-    fn put(&self, put: Put) -> BoxFuture<'_, Result<(), WriteError>> {
-        self.store.put(put)
-    }
-
-    fn update(&self, update: Update) -> BoxFuture<'_, Result<(), WriteError>> {
-        self.store.update(update)
-    }
-
-    fn get<'a>(&'a self, table: &'a str, key: Item) -> BoxFuture<'a, Result<Option<Item>, StoreError>> {
-        self.store.get(table, key)
-    }
-
-    fn scan<'a>(
-        &'a self,
-        table: &'a str,
-        index: Option<&'a str>,
-        start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
-        self.store.scan(table, index, start)
-    }
-
-    fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        self.store.query(query, start)
-    }
-
-    fn query_due<'a>(
-        &'a self,
-        table: &'a str,
-        shard: u8,
-        until: i64,
-        start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
-        self.store.query_due(table, shard, until, start)
-    }
-
-    fn list(&self, request: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
-        self.store.list(request)
-    }
-
-    fn delete_batch<'a>(&'a self, table: &'a str, keys: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
-        self.store.delete_batch(table, keys)
-    }
 }
 
 /// Checks that a redelivered payment is applied once, and returns after how many seconds.
@@ -190,8 +151,11 @@ async fn seconds_to_pay(script: impl FnOnce(&ScriptedStore)) -> u64 {
     memory.put_item("accounts", item([("id", text("a"))]));
     let store = ScriptedStore::new(memory.clone());
     script(&store);
-    let consumer =
-        Consumer::new("payments", database(Remote::new(store.clone()))).inbox("inbox").on(handle).build().unwrap();
+    let consumer = Consumer::new("payments", database(Hooked(Remote::new(store.clone()))))
+        .inbox("inbox")
+        .on(handle)
+        .build()
+        .unwrap();
     let batch = SqsBatch::standard("q").record("1", &event_json("1", "a", Pay)).receive_count(2).to_json();
     let start = Instant::now();
     let results = consumer.process(&batch, PausedClock::start().deadline_in(5_000)).await.unwrap();
@@ -228,7 +192,7 @@ async fn a_transaction_that_is_in_progress_is_not_given_up() {
         memory.put_item("accounts", item([("id", text("a"))]));
         let store = ScriptedStore::new(memory);
         store.before(Operation::Transact, move || sleep(Duration::from_secs(seconds)));
-        let store = Remote { one_attempt: Some(AtomicBool::new(false)), ..Remote::new(store) };
+        let store = Hooked(Remote { one_attempt: Some(AtomicBool::new(false)), ..Remote::new(store) });
         let consumer = Consumer::new("payments", database(store)).inbox("inbox").on(handle).build().unwrap();
         let batch = SqsBatch::standard("q").record("1", &event_json("1", "a", Pay)).to_json();
         let results = consumer.process(&batch, PausedClock::start().deadline_in(30_000)).await.unwrap();
@@ -246,7 +210,7 @@ async fn a_silent_attempt_that_commits_after_a_refused_one_counts() {
         other_process.put_item("accounts", item([("id", text("a"))]));
     };
     store.before(Operation::Transact, late).on(Operation::Transact, Fault::Pass);
-    let outbox = Outbox::new(database(Remote::new(store)), "outbox", "/test");
+    let outbox = Outbox::new(database(Hooked(Remote::new(store))), "outbox", "/test");
     outbox.commit(Transaction::new().update(pay("a").unwrap())).await.unwrap();
     assert_eq!(memory.item("accounts", ["a"]).unwrap()["paid"], number(1));
 }
@@ -255,7 +219,7 @@ async fn a_silent_attempt_that_commits_after_a_refused_one_counts() {
 async fn a_refusal_proves_nothing_while_an_earlier_attempt_is_still_silent() {
     let store = ScriptedStore::new(MemoryStore::new().table("accounts", ["id"]));
     store.before(Operation::Transact, pending::<()>).on(Operation::Transact, Fault::Pass);
-    let outbox = Outbox::new(database(Remote::new(store)), "outbox", "/test");
+    let outbox = Outbox::new(database(Hooked(Remote::new(store))), "outbox", "/test");
     let result = outbox.commit(Transaction::new().update(pay("missing").unwrap())).await;
     assert!(matches!(result, Err(CommitError::OutcomeUnknown { .. })), "{result:?}");
 }

@@ -4,19 +4,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use aws_sdk_dynamodb::operation::query::QueryInput;
-use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
 use futures::future::BoxFuture;
 use lambda_runtime::{Context, LambdaEvent, Service};
 use oncebox::consumer::{Consumer, HandlerError, RecordResult, Verdict};
 use oncebox::decode;
-use oncebox::dynamodb::{Database, Item, Page, Query, Store, StoreError, WriteError};
+use oncebox::dynamodb::{Database, Store};
 use oncebox::effect::Effects;
 use oncebox::event::{Envelope, Message};
 use oncebox::operations::{Quarantine, Summary};
 use oncebox::quarantine::Reason;
 use oncebox::time::Deadline;
-use oncebox_testing::{MemoryQueue, MemoryStore, SqsBatch, database};
+use oncebox_testing::hook::{Hook, Hooked};
+use oncebox_testing::{MemoryQueue, MemoryStore, Operation, SqsBatch, database};
 use oncebox_tests::Capture;
 use serde_json::json;
 use serde_json::value::to_raw_value;
@@ -29,55 +28,27 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 struct Slow(MemoryStore, Arc<AtomicUsize>);
 
-impl Slow {
-    fn after<'a, T: 'a>(&self, millis: u64, send: impl FnOnce() -> BoxFuture<'a, T> + Send + 'a) -> BoxFuture<'a, T> {
+impl Hook for Slow {
+    fn inner(&self) -> &dyn Store {
+        &self.0
+    }
+
+    fn around<'a, T: 'a>(
+        &'a self,
+        kind: Operation,
+        send: impl FnOnce() -> BoxFuture<'a, T> + Send + 'a,
+    ) -> BoxFuture<'a, T> {
+        let millis = match kind {
+            Operation::Get => 4,
+            Operation::Put | Operation::Update => 6,
+            Operation::Transact => 15,
+            Operation::Scan | Operation::Query | Operation::DeleteBatch => panic!("no template allows {kind:?}"),
+        };
         self.1.fetch_add(1, Ordering::Relaxed);
         Box::pin(async move {
             sleep(Duration::from_millis(millis)).await;
             send().await
         })
-    }
-}
-
-impl Store for Slow {
-    fn get<'a>(&'a self, table: &'a str, key: Item) -> BoxFuture<'a, Result<Option<Item>, StoreError>> {
-        self.after(4, move || self.0.get(table, key))
-    }
-
-    fn transact<'a>(
-        &'a self,
-        actions: Vec<TransactWriteItem>,
-        token: &'a str,
-    ) -> BoxFuture<'a, Result<(), WriteError>> {
-        self.after(15, move || self.0.transact(actions, token))
-    }
-
-    fn put(&self, put: Put) -> BoxFuture<'_, Result<(), WriteError>> {
-        self.after(6, move || self.0.put(put))
-    }
-
-    fn update(&self, update: Update) -> BoxFuture<'_, Result<(), WriteError>> {
-        self.after(6, move || self.0.update(update))
-    }
-
-    fn scan<'a>(&'a self, _: &'a str, _: Option<&'a str>, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        panic!("no template lets a consumer scan")
-    }
-
-    fn query<'a>(&'a self, _: Query<'a>, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        panic!("no template lets a consumer query")
-    }
-
-    fn query_due<'a>(&'a self, _: &'a str, _: u8, _: i64, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        panic!("a consumer does not fire timers")
-    }
-
-    fn list(&self, _: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
-        panic!("no template lets a consumer query")
-    }
-
-    fn delete_batch<'a>(&'a self, _: &'a str, _: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
-        panic!("no template lets a consumer delete its rows")
     }
 }
 
@@ -133,7 +104,7 @@ impl Webhook {
             let event = |id: &str| Envelope::new("/mail", id, if id.starts_with('?') { "Other" } else { "Opened" }, id);
             Ok(message.body().split(' ').map(event).collect::<Result<Vec<_>, _>>()?)
         });
-        let consumer = Consumer::new("mail", database(Slow(memory.clone(), Arc::clone(&requests))));
+        let consumer = Consumer::new("mail", database(Hooked(Slow(memory.clone(), Arc::clone(&requests)))));
         let consumer = consumer.inbox("inbox").quarantine(table).queue(queue.clone()).decode(decoder);
         let consumer = consumer.on_type("Opened", handle).acknowledge_unhandled().build().unwrap();
         Self { is_fifo, database: database(memory.clone()), memory, consumer, queue, handler, requests }

@@ -11,7 +11,7 @@ use oncebox::event::Message;
 use oncebox::operations::{Entry, Quarantine};
 use oncebox::time::Deadline;
 use oncebox_testing::{Fault, MemoryStore, Operation, ScriptedStore, SqsBatch, database, item, text};
-use oncebox_tests::WriteOnly;
+use oncebox_tests::write_only;
 
 use crate::fixture::Does::Pay;
 use crate::fixture::{Payment, event_json};
@@ -58,7 +58,7 @@ impl Bank {
 
 #[tokio::test(start_paused = true)]
 async fn a_discarded_message_is_not_applied_but_a_copy_is() {
-    for bank in [Bank::new(|memory| memory), Bank::new(WriteOnly)] {
+    for bank in [Bank::new(|memory| memory), Bank::new(write_only)] {
         let (quarantine, entry) = bank.quarantined().await;
         quarantine.remove(&entry, bank.deadline()).await.unwrap();
         let again = bank.deliver("m-1", 2).await;

@@ -2,10 +2,13 @@
 
 use aws_sdk_dynamodb::types::{AttributeValue, Put, TransactWriteItem, Update};
 use oncebox::consumer::Consumer;
-use oncebox::dynamodb::{Item, Write};
+use oncebox::dynamodb::{CancelCode, Item, Write};
 use oncebox::prelude::*;
-use oncebox_testing::{Given, MemoryStore, Operation, Scenario, ScriptedStore, SqsMessage, database, number, text};
-use oncebox_tests::WriteOnly;
+use oncebox::quarantine::Reason;
+use oncebox_testing::{
+    Fault, Given, MemoryStore, Operation, Scenario, ScriptedStore, SqsMessage, database, number, text,
+};
+use oncebox_tests::write_only;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -139,7 +142,7 @@ fn only_a_replacement_of_a_parent_that_was_read_erases_the_attribute() {
 #[test]
 fn the_read_of_the_library_does_not_make_a_blind_write_a_raise() {
     let scenario = consumer(Given::new()).when(step("join")).then_applied();
-    assert_eq!(scenario.when(step("set blindly")).then_nothing_written().kit().mistakes(), ["parent-not-raised"]);
+    scenario.when(step("set blindly")).then_quarantined(Reason::Permanent, "changes that attribute in another way");
 }
 
 #[test]
@@ -158,6 +161,25 @@ async fn a_commit_reads_a_changed_parent_again_by_itself() {
     Outbox::new(database(store.clone()), "outbox", "/club").commit(join(2)).await.unwrap();
     assert_eq!((memory.items("members").len(), named(&memory)), (2, json!({"members": [2]})));
     assert_eq!(store.calls().iter().filter(|call| call.operation == Operation::Transact).count(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_conflict_no_guard_is_sent_that_the_winner_has_made_false() {
+    for lists in [false, true] {
+        let memory = memory();
+        let store = ScriptedStore::new(memory.clone());
+        join_first(&store, &memory, 1);
+        store.on(Operation::Transact, Fault::cancelled([CancelCode::None, CancelCode::TransactionConflict]));
+        let decide = async |reads: Reads| {
+            if lists {
+                reads.all::<Member>(rows("members").list("t")).await?;
+            }
+            Ok::<_, Error>((join(2), ()))
+        };
+        Outbox::new(database(store.clone()), "outbox", "/club").run(decide).await.unwrap();
+        assert_eq!((memory.items("members").len(), named(&memory)), (2, json!({"members": [2]})));
+        assert_eq!(store.calls().iter().filter(|call| call.operation == Operation::Transact).count(), 2);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -192,7 +214,7 @@ async fn a_false_condition_returns_the_parent_without_the_attribute() {
 #[tokio::test(start_paused = true)]
 async fn the_first_write_names_a_missing_permission() {
     let memory = memory();
-    let error = Outbox::new(database(WriteOnly(memory.clone())), "outbox", "/club").commit(join(0)).await.unwrap_err();
+    let error = Outbox::new(database(write_only(memory.clone())), "outbox", "/club").commit(join(0)).await.unwrap_err();
     assert!(format!("{error:?}").contains("needs dynamodb:GetItem on that table and on its parents"), "{error:?}");
     assert_eq!(memory.items("members"), []);
 }

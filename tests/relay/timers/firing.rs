@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aws_sdk_dynamodb::operation::query::QueryInput;
-use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
+use aws_sdk_dynamodb::types::TransactWriteItem;
 use futures::future::{BoxFuture, join_all};
 use oncebox::config::Reader;
-use oncebox::dynamodb::{Item, Page, Query, Store, StoreError, WriteError};
+use oncebox::dynamodb::{Item, Store, WriteError};
 use oncebox::outbox::Transaction;
 use oncebox::relay::Config;
 use oncebox::time::Deadline;
+use oncebox_testing::hook::{Hook, Hooked};
 use oncebox_testing::{Fault, MemoryPublisher, MemoryStore, Operation, database, item, number, text};
 use oncebox_tests::Capture;
 use tokio::time::{Instant, sleep};
@@ -240,53 +240,14 @@ async fn a_run_that_leaves_due_timers_says_so_and_how_late_they_are() {
 #[derive(Debug)]
 struct OtherKeys(MemoryStore);
 
-impl Store for OtherKeys {
+impl Hook for OtherKeys {
+    fn inner(&self) -> &dyn Store {
+        &self.0
+    }
+
     fn transact<'a>(&'a self, _: Vec<TransactWriteItem>, _: &'a str) -> BoxFuture<'a, Result<(), WriteError>> {
         let source = "One or more parameter values were invalid: Missing the key id in the item".into();
         Box::pin(async { Err(WriteError::Rejected { code: "ValidationException".to_owned(), source }) })
-    }
-
-    fn put(&self, put: Put) -> BoxFuture<'_, Result<(), WriteError>> {
-        self.0.put(put)
-    }
-
-    fn update(&self, update: Update) -> BoxFuture<'_, Result<(), WriteError>> {
-        self.0.update(update)
-    }
-
-    fn get<'a>(&'a self, table: &'a str, key: Item) -> BoxFuture<'a, Result<Option<Item>, StoreError>> {
-        self.0.get(table, key)
-    }
-
-    fn scan<'a>(
-        &'a self,
-        table: &'a str,
-        index: Option<&'a str>,
-        start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
-        self.0.scan(table, index, start)
-    }
-
-    fn query<'a>(&'a self, query: Query<'a>, start: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        self.0.query(query, start)
-    }
-
-    fn query_due<'a>(
-        &'a self,
-        table: &'a str,
-        shard: u8,
-        until: i64,
-        start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
-        self.0.query_due(table, shard, until, start)
-    }
-
-    fn list(&self, request: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
-        self.0.list(request)
-    }
-
-    fn delete_batch<'a>(&'a self, table: &'a str, keys: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
-        self.0.delete_batch(table, keys)
     }
 }
 
@@ -295,7 +256,7 @@ impl Store for OtherKeys {
 async fn an_outbox_with_other_keys_does_not_make_a_timer_damaged() {
     let world = one_due().await;
     let rows = world.memory.items("timers");
-    let swept = firing_on(database(OtherKeys(world.memory.clone()))).sweep(world.deadline()).await.unwrap();
+    let swept = firing_on(database(Hooked(OtherKeys(world.memory.clone())))).sweep(world.deadline()).await.unwrap();
     assert_eq!((swept.failed, swept.unreadable, world.memory.items("timers")), (1, 0, rows));
 }
 

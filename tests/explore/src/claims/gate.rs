@@ -3,11 +3,11 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use aws_sdk_dynamodb::operation::query::QueryInput;
-use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
+use aws_sdk_dynamodb::types::TransactWriteItem;
 use futures::future::BoxFuture;
-use oncebox::dynamodb::{Item, Page, Query, Store, StoreError, WriteError};
-use oncebox_testing::MemoryStore;
+use oncebox::dynamodb::{Item, Store, StoreError, WriteError};
+use oncebox_testing::hook::Hook;
+use oncebox_testing::{MemoryStore, Operation};
 use tokio::sync::oneshot;
 
 use super::story::{Flaw, TIMERS};
@@ -123,7 +123,22 @@ impl Gate {
     }
 }
 
-impl Store for Gate {
+impl Hook for Gate {
+    fn inner(&self) -> &dyn Store {
+        &self.store
+    }
+
+    /// Only the owner of a call's lease updates its row, and no other process depends on that. An outdated index is the subject of
+    /// `timers`.
+    fn around<'a, T: 'a>(
+        &'a self,
+        kind: Operation,
+        send: impl FnOnce() -> BoxFuture<'a, T> + Send + 'a,
+    ) -> BoxFuture<'a, T> {
+        assert!(matches!(kind, Operation::Update | Operation::Query), "no gate holds {kind:?}");
+        send()
+    }
+
     fn resend_after(&self) -> Option<Duration> {
         None
     }
@@ -164,41 +179,5 @@ impl Store for Gate {
             };
             Ok(self.flaw.into_iter().fold(found, |found, flaw| flaw.misread(table, &key, found)))
         })
-    }
-
-    /// Only the owner of a call's lease updates its row, and no other process depends on that.
-    fn update(&self, update: Update) -> BoxFuture<'_, Result<(), WriteError>> {
-        self.store.update(update)
-    }
-
-    /// An outdated index is the subject of `timers`.
-    fn query_due<'a>(
-        &'a self,
-        table: &'a str,
-        shard: u8,
-        until: i64,
-        start: Option<Item>,
-    ) -> BoxFuture<'a, Result<Page, StoreError>> {
-        self.store.query_due(table, shard, until, start)
-    }
-
-    fn put(&self, _: Put) -> BoxFuture<'_, Result<(), WriteError>> {
-        unreachable!("effects are committed in a transaction")
-    }
-
-    fn scan<'a>(&'a self, _: &'a str, _: Option<&'a str>, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        unreachable!("these functions do not scan")
-    }
-
-    fn query<'a>(&'a self, _: Query<'a>, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        unreachable!("these handlers do not query")
-    }
-
-    fn list(&self, _: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
-        unreachable!("these handlers do not list")
-    }
-
-    fn delete_batch<'a>(&'a self, _: &'a str, _: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
-        unreachable!("only the relay deletes in batches")
     }
 }

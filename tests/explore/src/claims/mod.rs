@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use oncebox::dynamodb::Database;
+use oncebox_testing::hook::Hooked;
 use oncebox_testing::{CountedIds, MemoryStore, PausedClock};
 use tokio::runtime::Builder;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
@@ -155,7 +156,7 @@ impl<'a> History<'a> {
     /// Connects the next process.
     fn database(&self, waits: bool) -> Database {
         let (store, requests) = (self.store.clone(), waits.then(|| self.requests.clone()));
-        let gate = Gate { process: self.processes.len(), store, requests, flaw: self.scenario.flaw };
+        let gate = Hooked(Gate { process: self.processes.len(), store, requests, flaw: self.scenario.flaw });
         Database::new(gate).with_time(self.time.0.clone(), self.time.1.clone())
     }
 

@@ -4,10 +4,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use aws_sdk_dynamodb::operation::query::QueryInput;
-use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
+use aws_sdk_dynamodb::types::TransactWriteItem;
 use futures::future::BoxFuture;
-use oncebox::dynamodb::{CancelCode, CancelReason, Item, Page, Query, Store, StoreError, WriteError};
-use oncebox_testing::MemoryStore;
+use oncebox::dynamodb::{CancelCode, CancelReason, Item, Page, Store, StoreError, WriteError};
+use oncebox_testing::hook::Hook;
+use oncebox_testing::{MemoryStore, Operation};
 use tokio::sync::oneshot;
 
 use crate::world::INBOX;
@@ -105,7 +106,21 @@ impl Gate {
     }
 }
 
-impl Store for Gate {
+impl Hook for Gate {
+    fn inner(&self) -> &dyn Store {
+        &self.store
+    }
+
+    /// Transactions are applied at once here, so `TransactGetItems` has the same answer at every point of a history.
+    fn around<'a, T: 'a>(
+        &'a self,
+        kind: Operation,
+        send: impl FnOnce() -> BoxFuture<'a, T> + Send + 'a,
+    ) -> BoxFuture<'a, T> {
+        assert!(kind == Operation::Get, "no gate holds {kind:?}");
+        send()
+    }
+
     fn resend_after(&self) -> Option<Duration> {
         None
     }
@@ -147,39 +162,10 @@ impl Store for Gate {
         })
     }
 
-    /// Transactions are applied at once here, so this request has the same answer at every point of a history.
-    fn transact_get<'a>(&'a self, table: &'a str, keys: Vec<Item>) -> BoxFuture<'a, Result<bool, StoreError>> {
-        self.store.transact_get(table, keys)
-    }
-
     fn list(&self, request: QueryInput) -> BoxFuture<'_, Result<Page, StoreError>> {
         Box::pin(async move {
             self.wait(false, format!("lists {}", request.table_name().unwrap())).await;
             self.store.list(request).await
         })
-    }
-
-    fn put(&self, _: Put) -> BoxFuture<'_, Result<(), WriteError>> {
-        unreachable!("effects are committed in a transaction")
-    }
-
-    fn update(&self, _: Update) -> BoxFuture<'_, Result<(), WriteError>> {
-        unreachable!("effects are committed in a transaction")
-    }
-
-    fn scan<'a>(&'a self, _: &'a str, _: Option<&'a str>, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        unreachable!("a consumer does not scan")
-    }
-
-    fn query<'a>(&'a self, _: Query<'a>, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        unreachable!("these handlers do not query")
-    }
-
-    fn query_due<'a>(&'a self, _: &'a str, _: u8, _: i64, _: Option<Item>) -> BoxFuture<'a, Result<Page, StoreError>> {
-        unreachable!("a consumer does not fire timers")
-    }
-
-    fn delete_batch<'a>(&'a self, _: &'a str, _: Vec<Item>) -> BoxFuture<'a, Result<Vec<Item>, StoreError>> {
-        unreachable!("only the relay deletes in batches")
     }
 }

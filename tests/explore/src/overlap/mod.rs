@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use oncebox::dynamodb::{Database, Store};
+use oncebox_testing::hook::Hooked;
 use oncebox_testing::{CountedIds, MemoryStore, PausedClock};
 use tokio::runtime::Builder;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
@@ -80,7 +81,7 @@ async fn run(
     let (store, requests) = (scenario.store(), Requests::default());
     let (clock, ids) = (PausedClock::start(), CountedIds::default());
     let process = |(process, batch): (usize, &'static [usize])| {
-        let gate = Gate { process, store: store.clone(), requests: requests.clone() };
+        let gate = Hooked(Gate { process, store: store.clone(), requests: requests.clone() });
         spawn_local(scenario.start(process, batch.to_vec(), Database::new(gate).with_time(clock.clone(), ids.clone())))
     };
     let processes = scenario.batches.into_iter().enumerate().map(process).collect();
