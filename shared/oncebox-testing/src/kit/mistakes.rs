@@ -43,7 +43,7 @@ impl Mistakes {
 
     /// Returns why the test fails at its end, when it can no longer ask for the stops.
     pub(crate) fn failure(&self) -> Option<String> {
-        let hint = "A test that expects the stop checks it with .mistakes().";
+        let hint = "A test that expects this mistake asserts it with .mistakes().";
         self.strict_failure().or_else(|| self.has_unexpected_stop().then(|| format!("{} {hint}", self.describe())))
     }
 

@@ -269,7 +269,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     pub fn config(mut self, config: &Config) -> Self {
         let report = |setter| {
             Mistake::SettingIgnored.report(format_args!(
-                "the settings replace the value of .{setter}(…); to keep it, call .{setter}(…) after .config(…)"
+                "the environment variables replace the value of .{setter}(…); to keep it, call .{setter}(…) after .config(…)"
             ));
         };
         self.early_mistakes.extend(self.stop_of(|| self.replaced_by(config).for_each(report)));

@@ -68,7 +68,7 @@ pub fn run<F: Function<M>, M>(wire: impl FnOnce(&'static Env) -> F) -> ! {
         let function = parts.prepare(wire).await.unwrap_or_else(|error| cannot_start(&error.to_string()));
         if !is_in_lambda() {
             cannot_start(
-                "its settings are valid, but it runs only in Lambda, or with `make dev` or `cargo lambda watch`",
+                "its environment variables are valid, but it runs only in Lambda, or with `make dev` or `cargo lambda watch`",
             );
         }
         tokio::spawn(keep_an_early_timer());

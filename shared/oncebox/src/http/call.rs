@@ -184,7 +184,7 @@ impl HttpCall {
     pub(super) fn report_unreachable_statuses(&self) {
         for status in self.not_executed.iter().filter(|status| self.plan.accepts(&Response::new(**status, []))) {
             Mistake::CallSettingIgnored.report(format_args!(
-                ".not_executed_status(…) has {status}, but that status is a result; refuse it in .check_response(…)"
+                ".not_executed_status(…) has {status}, but that status is a result; reject it in .check_response(…)"
             ));
         }
     }

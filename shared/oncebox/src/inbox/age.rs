@@ -36,7 +36,7 @@ impl FromStr for RaisedWindow {
             Some(Self { days: days.parse().ok()?, since: end_of_day })
         };
         parse().ok_or(
-            "write the days and the date of the deployment that raised the window, as in \"201 since 2027-01-15\"",
+            "write the days and the date of the deployment that increased the window, as in \"201 since 2027-01-15\"",
         )
     }
 }

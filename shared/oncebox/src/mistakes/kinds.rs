@@ -87,7 +87,7 @@ mistakes! {
         "Correct or remove the call that has no effect.";
     ComparesMissingAttribute = "compares-missing-attribute", Stop,
         "Read the item into a struct, and compare in Rust instead. With #[serde(default)], a missing counter is 0. With an \
-         Option, None is older than every value: if stored < Some(new) { … }. To refuse such an item on purpose, add if_some.";
+         Option, None is older than every value: if stored < Some(new) { … }. To reject such an item on purpose, add if_some.";
     MisplacedFloor = "misplaced-floor", Stop,
         "Put leaving_at_least(0) directly after the subtraction. If that number may become negative, give it a lower floor.";
     NumberComparedAsText = "number-compared-as-text", Stop,
@@ -120,7 +120,7 @@ mistakes! {
     HeaderNotKept = "header-not-kept", Stop,
         "Name the header in .keep_headers([…]) of the call, which keeps up to 8 headers with 8 KiB in all.";
     BodyCut = "body-cut", Stop,
-        "Raise .max_response_bytes(…) of the call, up to 128 KiB, or ask the provider for less.";
+        "Increase .max_response_bytes(…) of the call, up to 128 KiB, or ask the provider for less.";
     CallSettingIgnored = "call-setting-ignored", Stop,
         "That part of the call would have no effect.";
 

@@ -24,7 +24,7 @@ impl Database {
         }
         let problem = format!(
             "the filter has skipped {MAX_READS} times the limit of the page, and a token would show the client the key of a \
-             skipped row; select the rows by their keys, with begins_with or an index that has only them, or raise the limit"
+             skipped row; select the rows by their keys, with begins_with or an index that has only them, or increase the limit"
         );
         Err(list.error("request", problem))
     }
