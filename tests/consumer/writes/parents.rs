@@ -113,7 +113,7 @@ async fn handle(how: Message<String>, reads: Reads, club: Club) -> Result<Effect
         "put without the number" => row().apply(teams.put(reads.get_item::<Key>(teams, team).await?.unwrap())),
         "SDK's put" => row().write(oncebox_tests::sdk_put("teams", team)),
         "SDK's update" => {
-            let update = Update::builder().table_name("teams").key("pk", text("t")).update_expression("REMOVE size");
+            let update = Update::builder().table_name("teams").key("pk", text("t")).update_expression("REMOVE motto");
             row().update(update.build()?)
         }
         "by hand" => row().apply(raise()),
