@@ -201,7 +201,7 @@ features: $(BUILT) ## check that each Cargo feature of the library compiles alon
 	cd infra/lint && python3 -m unittest features_test
 
 .PHONY: compat
-compat: $(BUILT) ## check that the newest release's programs and all stored data still work: QUICK=1 as in CI, ONLY=programs|stacks|stored|turns
+compat: $(BUILT) ## check that the newest release's programs and all stored data still work: QUICK=1 as in CI, ONLY=lists|programs|stacks|stored|turns
 	$(VENV) emulator
 	cd tests/compat && ../../.local/emulator/bin/python -m unittest --verbose $(ONLY:%=test_%)
 
@@ -209,6 +209,11 @@ compat: $(BUILT) ## check that the newest release's programs and all stored data
 check-upgrade: $(BUILT) infra/cdk/node_modules/.package-lock.json ## upgrade the newest release's starter under traffic, roll it back, and update its CDK example: ONLY=starter|cdk
 	$(VENV) emulator
 	cd tests/compat && ../../.local/emulator/bin/python -m unittest --verbose starter_test cdk_test $(ONLY:%=-k %_test)
+
+.PHONY: check-timers
+check-timers: $(BUILT) $(CDK_TEMPLATE) ## cancel a fired timer in every way to deploy, and mix the newest release's functions with today's: ONLY=starter
+	$(VENV) emulator
+	cd tests/compat && ../../.local/emulator/bin/python -m unittest --verbose timers_test $(ONLY:%=-k %)
 
 .PHONY: examples
 examples: examples/typescript/node_modules/.package-lock.json ## compile the TypeScript examples, which needs Node
@@ -292,6 +297,7 @@ check-adoption: $(if $(NO_BUILD),,build) ## add oncebox to a running system with
 check-localstack: $(if $(NO_BUILD),,build) ## deploy projects to LocalStack without Docker: ONLY=Starter|Tickets|Fifo|ExampleSystem|Server, NO_BUILD=1
 	$(VENV) emulator runner
 	$(SYSTEM_TESTS) -m system.projects.on_localstack_test --verbose $(ONLY)
+	$(if $(ONLY)$(NO_BUILD),,ON_LOCALSTACK=1 cargo test $(TESTS) --test scenarios -- the_events_of_one_commit)
 
 .PHONY: check-changes
 check-changes: $(if $(NO_BUILD),,build) ## follow the recipes for a running system under traffic, and count the effects: ONLY=move,fifo, SABOTAGE=only-waiting, NO_BUILD=1

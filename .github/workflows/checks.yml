@@ -40,6 +40,7 @@ jobs:
           - { make: check-services }
           - { make: check-shells, zsh: true }
           - { make: check-terraform, micromamba: true }
+          - { make: check-timers, node: true, micromamba: true }
           - { make: check-tutorial }
           - { make: check-upgrade, node: true }
           - { make: check-whole }

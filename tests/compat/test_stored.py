@@ -32,7 +32,9 @@ def is_kept(name, old, new):
 
 def lost_attributes(row, others):
     """Compares a row with the most similar of the others."""
-    return min(([name for name in row if not is_kept(name, row[name], other.get(name))] for other in others), key=len)
+    # Beside the exact hash of a request, no release since format 6 compares the other one.
+    names = [name for name in row if name != "content_hash" or "oncebox_request_hash" not in row]
+    return min(([name for name in names if not is_kept(name, row[name], other.get(name))] for other in others), key=len)
 
 
 class Formats(unittest.TestCase):

@@ -55,9 +55,11 @@ async fn the_events_of_each_order_arrive_in_order_and_once() {
     assert!(stack.items("quarantine").await.is_empty());
 }
 
+/// `make check-localstack` runs it on LocalStack too.
 #[tokio::test]
 async fn the_events_of_one_commit_arrive_in_their_order_without_a_sequence() {
-    let stack = Stack::start(&["--template", TEMPLATE]).unwrap();
+    let emulator = std::env::var_os("ON_LOCALSTACK").map(|_| "--localstack");
+    let stack = Stack::start(&Vec::from_iter(["--template", TEMPLATE].into_iter().chain(emulator))).unwrap();
     stack.enable_event_sources("order-projection", false).await.unwrap();
     let routes = serde_json::json!({"Order": [stack.name(["topics", "orders"])]}).to_string().parse().unwrap();
     let database = Database::new(DynamoStore::new(stack.dynamo.clone()));
@@ -78,8 +80,14 @@ async fn the_events_of_one_commit_arrive_in_their_order_without_a_sequence() {
     }
     stack.wait_for("an outbox without rows and heads", async || stack.items("outbox").await.is_empty()).await;
 
-    let queue = stack.sqs.receive_message().queue_url(stack.name(["queues", "order-projection"]));
-    let received = queue.max_number_of_messages(10).send().await.unwrap();
-    let arrived = received.messages().iter().map(|message| Envelope::parse(message.body().unwrap()).unwrap().id);
-    assert_eq!(Vec::from_iter(arrived), committed);
+    // LocalStack's topic delivers after it has answered.
+    let (url, mut arrived) = (stack.name(["queues", "order-projection"]), Vec::new());
+    while arrived.len() < committed.len() {
+        let receive = stack.sqs.receive_message().queue_url(url).max_number_of_messages(10).wait_time_seconds(20);
+        for message in receive.send().await.unwrap().messages.filter(|messages| !messages.is_empty()).unwrap() {
+            arrived.push(Envelope::parse(message.body().unwrap()).unwrap().id);
+            stack.sqs.delete_message().queue_url(url).set_receipt_handle(message.receipt_handle).send().await.unwrap();
+        }
+    }
+    assert_eq!(arrived, committed);
 }
