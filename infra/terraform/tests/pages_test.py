@@ -24,6 +24,7 @@ from up import BINARIES
 
 ORDERS = [{"account_id": f"a-{number}", "sku": "sku-01", "quantity": 1, "price_cents": orders.PRICES["sku-01"]} for number in range(12)]
 CALLER, ITS_FUNCTION = map(settings, row("http-calls.md", "Set up the provider", "Terraform"))
+TIMERS = settings(row("timers.md", "Turn timers on", "Terraform")[1])
 TOKEN = """
 resource "aws_secretsmanager_secret" "token" {}
 resource "aws_secretsmanager_secret_version" "token" {
@@ -38,10 +39,9 @@ def consumer(name, event_types, values):
 
 
 def timer():
-    """inventory sets a timer for each order, and counts its events. payment has no timers table here, so it cancels none."""
+    """inventory sets a timer for each order, and counts its events."""
     [switch] = manual.samples("Add timers")
-    _, needs = row("timers.md", "Turn timers on", "Terraform")
-    module = consumer("inventory", ["OrderPlaced", "PaymentOverdue"], settings(needs))
+    module = consumer("inventory", ["OrderPlaced", "PaymentOverdue"], TIMERS)
     return switch + module + function("inventory", ["stock"], PAYMENT_TIMEOUT_SECONDS=10)
 
 
@@ -49,7 +49,7 @@ def call(url):
     [emits] = row("terraform.md", "Add a consumer", "emits events")
     secret = "aws_secretsmanager_secret.token.arn"
     payment = function("payment", [], ["secretsmanager:GetSecretValue"], [secret], PAYMENT_URL=f'"{url}"', PAYMENT_TOKEN_SECRET=secret)
-    return consumer("payment", ["StockReserved"], CALLER | settings(emits)) + with_settings(payment, ITS_FUNCTION) + TOKEN
+    return consumer("payment", ["StockReserved"], CALLER | TIMERS | settings(emits)) + with_settings(payment, ITS_FUNCTION) + TOKEN
 
 
 def reader():
@@ -87,14 +87,22 @@ class Pages(unittest.TestCase):
         with http.open(urllib.request.Request(request.url, headers=dict(request.headers))) as response:
             return json.load(response)
 
+    def enable_payment(self, enabled):
+        client = self.stage.aws["lambda"]
+        [mapping] = client.list_event_source_mappings(FunctionName=self.stage.functions["payment"])["EventSourceMappings"]
+        client.update_event_source_mapping(UUID=mapping["UUID"], Enabled=enabled)
+
     def test_a_repeated_request_causes_one_order_one_call_and_one_timer(self):
         stage = self.stage
         orders.seed(stage, ORDERS)
+        # A payment would cancel the timer of its order.
+        self.enable_payment(False)
         # This router needs its caller's identity, which the emulator's function URLs do not pass on.
         placed = [orders.place(stage, order) for order in ORDERS]
         self.assertEqual([orders.place(stage, order) for order in ORDERS], placed)
 
         stage.wait_until(lambda: sum(each.get("overdue", 0) for each in stage.rows("stock")) >= len(placed))
+        self.enable_payment(True)
         for name in ("inventory", "payment"):
             stage.oncebox("replay", "--consumer", name, "--yes")
         stage.settle()

@@ -156,4 +156,5 @@ module "order_projection" {
   name     = "order-projection"
   function = module.order_projection_function.function
   shared   = module.outbox.shared
+  timers   = module.timers.table
 }
