@@ -191,7 +191,9 @@ impl Transport for Providers {
         Box::pin(async move {
             match provider {
                 Some(provider) => provider.send(request, max_body).await,
-                None => Err(TransportError::NotSent("no environment variable such as MAIL_URL has the URL of the request".into())),
+                None => Err(TransportError::NotSent(
+                    "no environment variable such as MAIL_URL has the URL of the request".into(),
+                )),
             }
         })
     }

@@ -186,7 +186,8 @@ impl<S: Clone + Send + Sync + 'static> Consumer<S> {
         let processor = &self.inner.processor;
         if !processor.committer.is_restored() {
             return Err(
-                "it has no RESTORE_SPAN; if the function has this environment variable, pass its Config to the builder".into()
+                "it has no RESTORE_SPAN; if the function has this environment variable, pass its Config to the builder"
+                    .into(),
             );
         }
         let (now, deadline) = (processor.committer.database.now(), deadline.minus(RESPONSE_TIME));

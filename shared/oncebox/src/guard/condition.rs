@@ -1,6 +1,7 @@
 //! A guard, and how it becomes a part of the condition of an action.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use aws_sdk_dynamodb::types::{AttributeValue, ReturnValuesOnConditionCheckFailure, TransactWriteItem, Update};
 
@@ -15,8 +16,8 @@ pub(crate) struct Guard {
     /// The name of a key attribute, which every item has.
     pub(crate) key_name: String,
     pub(crate) exists: Option<bool>,
-    /// `None` is an attribute that must be missing.
-    pub(crate) attributes: BTreeMap<String, Option<AttributeValue>>,
+    /// Each attribute with an item that has its required value, or lacks it. The item is shared, because a value can be large.
+    pub(crate) attributes: BTreeMap<String, Option<Arc<Item>>>,
 }
 
 impl Guard {
@@ -26,29 +27,38 @@ impl Guard {
     }
 
     /// Requires the value that an attribute has in `item`, unless the guard has that attribute already.
-    pub(crate) fn keep(&mut self, name: &str, item: Option<&Item>) {
+    pub(crate) fn keep(&mut self, name: &str, item: Option<&Arc<Item>>) {
         if !self.attributes.contains_key(name) {
-            self.attributes.insert(name.to_owned(), item.and_then(|item| item.get(name)).cloned());
+            self.attributes.insert(name.to_owned(), item.cloned());
         }
+    }
+
+    /// Returns the required value of an attribute that it guards. The inner `None` is an attribute that must be missing.
+    pub(crate) fn value(&self, name: &str) -> Option<Option<&AttributeValue>> {
+        self.attributes.get(name).map(|item| item.as_ref()?.get(name))
+    }
+
+    /// Returns each attribute with its required value.
+    pub(crate) fn values(&self) -> impl Iterator<Item = (&String, Option<&AttributeValue>)> {
+        self.attributes.iter().map(|(name, item)| (name, item.as_ref().and_then(|item| item.get(name))))
     }
 
     /// Evaluates the guard as DynamoDB does. `None` is an item that does not exist.
     pub(crate) fn holds(&self, item: Option<&Item>) -> bool {
-        let is_unchanged =
-            |(name, value): (&String, &Option<_>)| is_equal(item.and_then(|item| item.get(name)), value.as_ref());
-        self.exists.is_none_or(|exists| exists == item.is_some()) && self.attributes.iter().all(is_unchanged)
+        self.exists.is_none_or(|exists| exists == item.is_some())
+            && self.values().all(|(name, value)| is_equal(item.and_then(|item| item.get(name)), value))
     }
 
     /// Returns by how many bytes the guard enlarges a transaction.
     pub(crate) fn bytes(&self) -> usize {
-        self.attributes.iter().map(|(name, value)| name.len() + value.as_ref().map_or(0, value_bytes)).sum()
+        self.values().map(|(name, value)| name.len() + value.map_or(0, value_bytes)).sum()
     }
 
     /// Keeps only the attributes that an action changes.
     pub(crate) fn narrow_to(&mut self, action: &TransactWriteItem) {
         let updated = action.update.as_ref().map(updated_names).unwrap_or_default();
-        self.attributes.retain(|name, value| match &action.put {
-            Some(put) => !is_equal(put.item.get(name), value.as_ref()),
+        self.attributes.retain(|name, item| match &action.put {
+            Some(put) => !is_equal(put.item.get(name), item.as_ref().and_then(|item| item.get(name))),
             None => updated.contains(&name.as_str()),
         });
     }
@@ -103,13 +113,13 @@ impl Guard {
             let function = if exists { "attribute_exists" } else { "attribute_not_exists" };
             terms.push(format!("{function}(#{})", alias(&self.key_name)));
         }
-        for (name, value) in self.attributes.iter().filter(|_| self.exists != Some(false)) {
+        for (name, value) in self.values().filter(|_| self.exists != Some(false)) {
             let alias = alias(name);
             terms.push(match value {
                 Some(_) => format!("#{alias} = :{alias}"),
                 None => format!("attribute_not_exists(#{alias})"),
             });
-            new_values.extend(value.as_ref().map(|value| (format!(":{alias}"), value.clone())));
+            new_values.extend(value.map(|value| (format!(":{alias}"), value.clone())));
         }
         let condition = terms.join(" AND ");
         if !condition_fits(&condition) {
@@ -164,7 +174,8 @@ mod tests {
     }
 
     fn guarded(condition: Option<&str>, attributes: usize) -> Option<String> {
-        let attributes = (0..attributes).map(|name| (name.to_string(), Some(number(1)))).collect();
+        let item = Arc::new(Item::from_iter((0..attributes).map(|name| (name.to_string(), number(1)))));
+        let attributes = item.keys().map(|name| (name.clone(), Some(Arc::clone(&item)))).collect();
         let mut action = TransactWriteItem::builder().update(update("REMOVE #g_0", condition)).build();
         let is_added = Guard { attributes, ..Guard::new("id") }.add_to(&mut action);
         action.update.unwrap().condition_expression.filter(|_| is_added)

@@ -146,7 +146,9 @@ impl Seen {
                 View::All => item.into_iter().flat_map(Item::keys).map(String::as_str).chain(written()).collect(),
             };
             let names = names.into_iter().chain(sighting.number.iter().flat_map(|number| [number, LAST_ROWS]));
-            names.filter(|name| !sighting.key.contains_key(*name)).for_each(|name| guard.keep(name, item));
+            names
+                .filter(|name| !sighting.key.contains_key(*name))
+                .for_each(|name| guard.keep(name, sighting.item.as_ref()));
         }
         Some(guard)
     }

@@ -78,6 +78,8 @@ impl PendingCommit {
             Some(row) => Intent::timer(row, has_condition(action)),
             None => Intent::of(action),
         };
+        // Only the receipt has needed these. Large values that wait for their turn would crowd the processor's caches.
+        intents.iter_mut().for_each(|intent| intent.put = None);
         intents.insert(INBOX_ROW, Intent::default());
         intents.extend(actions.iter().skip(intents.len()).map(other));
         Box::new(Self {
@@ -102,6 +104,15 @@ impl PendingCommit {
     fn with(actions: Vec<TransactWriteItem>, intents: Vec<Intent>) -> Self {
         let lanes = intents.iter().filter_map(|intent| intent.item.as_ref()).map(Lane::of).collect();
         Self { actions, intents, lanes, max_group: 1, ..Self::default() }
+    }
+
+    /// Forgets the reads of items that it has no action for, such as listed rows, unless a group can need them. The next handler of
+    /// the batch then reuses their memory.
+    pub(super) fn forget_other_reads(&mut self) {
+        if !self.can_fold() {
+            let has_action = |item: &ItemId| self.intents.iter().any(|intent| intent.item.as_ref() == Some(item));
+            self.seen.sightings.retain(|read| has_action(&read.id));
+        }
     }
 
     /// Returns the lane of the action at `position`.

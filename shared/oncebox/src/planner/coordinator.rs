@@ -260,6 +260,9 @@ impl Turn<'_> {
             return Err(NotCommitted::Outdated);
         }
         commit.sources = sources;
+        if !self.is_provisional() {
+            commit.forget_other_reads();
+        }
         // The record of a refusal has none of the event's items, and would look like other work that waits for the instance.
         if !self.was_refused() {
             lock(&database.pace).arrive(commit.targets(), now);

@@ -83,7 +83,7 @@ fn halve(group: &mut Group) -> Results {
 
 /// Notes which members have read an item that has turned out to be `current`, and whose own guards are false.
 fn disprove(members: &mut [GroupMember], item: &ItemId, fold: &Fold, current: Option<&Item>) {
-    let before = fold.before().and_then(|before| before.as_deref());
+    let before = fold.before().and_then(|before| before.as_ref());
     for GroupMember { commit, .. } in members.iter_mut() {
         let guard = commit
             .intent_of(item)
@@ -91,9 +91,7 @@ fn disprove(members: &mut [GroupMember], item: &ItemId, fold: &Fold, current: Op
         let Some(mut guard) = guard else { continue };
         // It can have seen the writes of earlier members, for which the net write has checked the first values.
         guard.exists = Some(before.is_some());
-        for (name, value) in &mut guard.attributes {
-            *value = before.and_then(|before| before.get(name)).cloned();
-        }
+        guard.attributes.values_mut().for_each(|item| *item = before.cloned());
         commit.lost_to.extend(Change::against(fold.address().table, &guard, current));
     }
     let has_loser = members.iter().any(|member| !member.commit.lost_to.is_empty());

@@ -39,9 +39,9 @@ impl Change {
         if guard.exists.is_some_and(|exists| exists != current.is_some()) {
             return vec![change(None)];
         }
-        let differs =
-            |(name, value): &(&String, &Option<_>)| !is_equal(current.and_then(|item| item.get(*name)), value.as_ref());
-        guard.attributes.iter().filter(differs).map(|(name, _)| change(Some(name))).collect()
+        let changed =
+            guard.values().filter(|(name, value)| !is_equal(current.and_then(|item| item.get(*name)), *value));
+        changed.map(|(name, _)| change(Some(name))).collect()
     }
 }
 

@@ -249,7 +249,9 @@ fn advice(code: &str) -> Option<&'static str> {
         "UnrecognizedClientException" | "InvalidSignatureException" | "MissingAuthenticationTokenException" => {
             Some("; check that the credentials are valid")
         }
-        INVALID_TABLE_NAME => Some("; one of these is no valid name of a table, so check the function's environment variables"),
+        INVALID_TABLE_NAME => {
+            Some("; one of these is no valid name of a table, so check the function's environment variables")
+        }
         "encryption" => Some("; check that their KMS keys exist and are enabled"),
         "configuration" => {
             Some("; check that a Region and credentials are set, for example in AWS_REGION and AWS_PROFILE")

@@ -105,27 +105,35 @@ pub(crate) fn table_name(table: &str) -> &str {
 /// Compares as DynamoDB's `=` does: numbers by their value, and sets in any order. `None` is a missing attribute.
 pub(crate) fn is_equal(one: Option<&AttributeValue>, other: Option<&AttributeValue>) -> bool {
     use AttributeValue::{Bs, L, M, N, Ns, Ss};
-    fn same_set<'a, T, K: Ord>(one: &'a [T], other: &'a [T], key: impl Fn(&'a T) -> K) -> bool {
+    fn same_set<'a, T: PartialEq, K: Ord>(one: &'a [T], other: &'a [T], key: impl Fn(&'a T) -> K) -> bool {
         let members = |set: &'a [T]| BTreeSet::from_iter(set.iter().map(&key));
-        one.len() == other.len() && members(one) == members(other)
+        one == other || one.len() == other.len() && members(one) == members(other)
     }
     fn number(text: &str) -> Result<BigDecimal, &str> {
         text.parse().map_err(|_| text)
     }
     match (one, other) {
-        _ if one == other => true,
-        (Some(N(one)), Some(N(other))) => number(one) == number(other),
+        (Some(N(one)), Some(N(other))) => one == other || number(one) == number(other),
         (Some(Ns(one)), Some(Ns(other))) => same_set(one, other, |text| number(text)),
         (Some(Ss(one)), Some(Ss(other))) => same_set(one, other, String::as_str),
         (Some(Bs(one)), Some(Bs(other))) => same_set(one, other, AsRef::<[u8]>::as_ref),
         (Some(L(one)), Some(L(other))) => {
             one.len() == other.len() && one.iter().zip(other).all(|(one, other)| is_equal(Some(one), Some(other)))
         }
-        (Some(M(one)), Some(M(other))) => {
-            one.len() == other.len() && one.iter().all(|(name, value)| is_equal(Some(value), other.get(name)))
-        }
-        _ => false,
+        (Some(M(one)), Some(M(other))) => is_same_item(one, other),
+        _ => one == other,
     }
+}
+
+/// Compares two items or maps as DynamoDB's `=` does.
+pub(crate) fn is_same_item(one: &Item, other: &Item) -> bool {
+    /// Searching so many names takes less time than hashing one.
+    const FEW: usize = 8;
+    let find = |name: &String| match other.len() {
+        ..=FEW => other.iter().find(|(other, _)| *other == name).map(|(_, value)| value),
+        _ => other.get(name),
+    };
+    one.len() == other.len() && one.iter().all(|(name, value)| is_equal(Some(value), find(name)))
 }
 
 #[cfg(test)]

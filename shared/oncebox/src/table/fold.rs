@@ -186,7 +186,7 @@ impl Fold {
             let names = seen.iter().flat_map(|seen| seen.attributes.keys()).chain(conditions);
             let is_guarded = |name: &String| {
                 let first = self.before.as_ref().map(|item| item.as_ref().and_then(|item| item.get(name)));
-                first.is_some() && self.guard.attributes.get(name).map(Option::as_ref) == first
+                first.is_some() && self.guard.value(name) == first
             };
             if !names.filter(|name| !replaced.contains(name)).all(is_guarded) {
                 return false;
@@ -256,7 +256,7 @@ impl Fold {
     /// Drops an edit that a later write replaces. An addition can fail, so the guard takes the place of its floor.
     fn overwrite(&mut self, name: &str, edit: &Edit) -> Option<()> {
         if matches!(edit, Edit::Add { .. }) {
-            self.guard.keep(name, self.before.as_ref()?.as_deref());
+            self.guard.keep(name, self.before.as_ref()?.as_ref());
         }
         Some(())
     }
@@ -271,7 +271,7 @@ impl Fold {
         if self.key.contains_key(name) {
             self.guard_existence();
         } else if let Some(before) = self.before.as_ref().filter(|_| !self.has_set(name)) {
-            self.guard.keep(name, before.as_deref());
+            self.guard.keep(name, before.as_ref());
         }
     }
 

@@ -325,7 +325,7 @@ impl Typed {
             has_floor |= floor.is_some();
             // A floor that is false for 0 is false for `NULL` too.
             if self.nulls.contains(name) && floor.as_ref().is_none_or(|floor| *floor <= *amount) {
-                assumed.attributes.insert(name.clone(), Some(AttributeValue::Null(true)));
+                assumed.keep(name, Some(&Arc::new([(name.clone(), AttributeValue::Null(true))].into())));
                 *edit = Edit::Set(AttributeValue::N(number_text(amount)?));
             }
         }

@@ -151,7 +151,7 @@ impl ParentWrite {
     ) -> Result<Renewal, StoreError> {
         let mut renewal = Renewal { table: self.table.clone(), key: self.key.clone(), values: None, guard: None };
         if own.is_none_or(|guard| !self.is_known_from(guard)) {
-            let (parent, mut guard) = (self.read(database).await?, Guard::new(key_name(&self.key)));
+            let (parent, mut guard) = (self.read(database).await?.map(Arc::new), Guard::new(key_name(&self.key)));
             self.needed_names().for_each(|name| guard.keep(name, parent.as_ref()));
             renewal.guard = Some(Guard { exists: self.can_be_missing.then_some(parent.is_some()), ..guard });
         }
@@ -159,7 +159,7 @@ impl ParentWrite {
         if self.can_be_missing && known.is_some_and(|known| known.exists == Some(false)) {
             return Ok(renewal);
         }
-        let old = |name: &str| known?.attributes.get(name)?.as_ref();
+        let old = |name: &str| known?.value(name)?;
         let mut values = Vec::new();
         values.extend(self.name_rows(database, old(LAST_ROWS)).await?.map(|new| (LAST_ROWS.to_owned(), new)));
         if let Some(name) = &self.number {

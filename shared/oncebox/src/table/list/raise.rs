@@ -138,7 +138,7 @@ impl Parent {
 
     /// Returns the number by which a read of the code guards a write.
     fn guarded_number(&self, parts: &Parts, seen: &Seen) -> Option<Option<AttributeValue>> {
-        seen.guard(parts.address(&self.table), Vec::new)?.attributes.remove(&self.number)
+        Some(seen.guard(parts.address(&self.table), Vec::new)?.value(&self.number)?.cloned())
     }
 
     /// Returns whether an action on the parent item makes the check of every earlier list false.

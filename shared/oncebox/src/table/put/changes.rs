@@ -12,7 +12,7 @@ use crate::guard::read_log::{self, Source};
 use crate::guard::{Guard, Seen};
 use crate::mistakes::Mistake;
 use crate::store::Item;
-use crate::store::item_id::{Address, is_equal};
+use crate::store::item_id::{Address, is_equal, is_same_item};
 use crate::store::limits::value_bytes;
 use crate::table::row::RowType;
 use crate::table::write::Edit;
@@ -40,7 +40,7 @@ pub(in crate::table) fn changes(
     let stored = &*sighting.own_item()?;
     let read = (row.reread)(stored)?;
     // Most items have nothing that their type would write differently.
-    let merged = (read != *stored).then(|| merge(address.table, stored, read, put, row.reread));
+    let merged = (!is_same_item(&read, stored)).then(|| merge(address.table, stored, read, put, row.reread));
     let merged = merged.as_ref().unwrap_or(put);
 
     let removed = stored.keys().filter(|name| !merged.contains_key(*name));
@@ -48,11 +48,11 @@ pub(in crate::table) fn changes(
     let changed = merged.iter().filter(|(name, value)| !is_equal(stored.get(*name), Some(value)));
     edits.extend(changed.map(|(name, value)| (name.clone(), Edit::Set(value.clone()))));
     // A type can write an attribute that it does not read, and the merged value still comes from the stored one.
-    edits.iter().for_each(|(name, _)| guard.keep(name, Some(stored)));
+    edits.iter().for_each(|(name, _)| guard.keep(name, sighting.item.as_ref()));
 
     // A check would need another permission, which a function would miss only on the day that nothing changes.
     if edits.is_empty() {
-        let guarded = guard.attributes.iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
+        let guarded = guard.values().filter_map(|(name, value)| Some((name, value?)));
         let smallest = guarded
             .filter(|(name, _)| sighting.view.has(name) && stored.contains_key(*name))
             .min_by_key(|(_, value)| value_bytes(value));
