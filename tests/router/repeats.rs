@@ -301,7 +301,10 @@ fn the_stored_row_stays_the_same_in_every_release() {
     let (row, id): (Value, _) =
         (api.kit().memory().values("inbox").remove(0), api.body()["id"].as_str().unwrap().to_owned());
     assert_eq!((&row["pk"], &row["response"]), (&json!("shop#jwt:test%23ann#k"), &json!(api.body().to_string())));
-    assert_eq!([&row["content_hash"], &row["oncebox_request_hash"]], ["4be4fed50b898b32a9ec9f30db00c5312eaaaadc3a65ae2bb95477aec2eea79e"; 2]);
+    assert_eq!(
+        [&row["content_hash"], &row["oncebox_request_hash"]],
+        ["4be4fed50b898b32a9ec9f30db00c5312eaaaadc3a65ae2bb95477aec2eea79e"; 2]
+    );
     let head = json!({ "status": 202, "headers": [["content-type", "application/json"], ["location", format!("/orders/{id}")]] });
     assert_eq!(serde_json::from_str::<Value>(row["response_head"].as_str().unwrap()).unwrap(), head);
 }
