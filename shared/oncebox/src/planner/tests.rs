@@ -58,7 +58,7 @@ impl Counters {
         let write = self.table.put(counter(item.number::<u32>("n").unwrap() + 1));
         let sighting = Sighting {
             table: "counters".into(),
-            key,
+            key: key.into(),
             id: item_id,
             item: Some(item),
             view: View::All,
