@@ -74,7 +74,18 @@ async fn handle(how: Message<String>, reads: Reads, club: Club) -> Result<Effect
         let old: Counted = reads.get_item(teams, team).await.unwrap().unwrap();
         Counted { changes: old.changes + by, ..old }
     };
+    let update = |expression| {
+        Update::builder().table_name("teams").key("pk", text("t")).update_expression(expression).build().unwrap()
+    };
     Ok(match how.as_str() {
+        "leave unless last" if list().await?.len() > 1 => {
+            Effects::new().apply(members.item(("t", "MEMBER#1")).delete())
+        }
+        "two numbers" => {
+            let invitations = Table::new("invitations", ["pk", "sk"]).guarded_by(teams, "invited");
+            row().apply(invitations.insert(Member { pk: "t".into(), sk: "ann".into() }))
+        }
+        "another kind of item" => Effects::new().apply(members.insert(Member { pk: "t".into(), sk: "PROFILE".into() })),
         "join if empty" if list().await?.is_empty() => row(),
         "join" if !reads.get_item::<Team>(teams, team).await?.unwrap_or_default().is_archived => row(),
         "archive" if list().await?.is_empty() => {
@@ -112,13 +123,11 @@ async fn handle(how: Message<String>, reads: Reads, club: Club) -> Result<Effect
         "put unchanged" => row().apply(teams.put(counted(0).await)),
         "put without the number" => row().apply(teams.put(reads.get_item::<Key>(teams, team).await?.unwrap())),
         "SDK's put" => row().write(oncebox_tests::sdk_put("teams", team)),
-        "SDK's update" => {
-            let update = Update::builder().table_name("teams").key("pk", text("t")).update_expression("REMOVE motto");
-            row().update(update.build()?)
-        }
+        "SDK's update" => row().update(update("SET motto = pk")),
         "by hand" => row().apply(raise()),
         "allow a new parent" => row().apply(teams.item(team).or_create()),
 
+        "SDK's removal" => row().update(update("REMOVE motto")),
         "add zero" => row().apply(teams.item(team).add("changes", 0)),
         "subtract" => row().apply(teams.item(team).subtract("changes", 1)),
         "set blindly" => row().apply(teams.item(team).set("changes", 9)),
@@ -182,7 +191,7 @@ fn a_system_test_fails_if_a_function_writes_rows_without_the_guard() {
         for how in ["only the row", "by hand"] {
             assert!(run(how).unwrap_err().contains(r#"declares table "rows" with guarded_by"#), "{how}");
         }
-        assert_eq!((run("check row"), run("rename")), (Ok(()), Ok(())));
+        assert_eq!(["check row", "rename", "another kind of item"].map(run), [Ok(()), Ok(()), Ok(())]);
     }
 }
 
@@ -274,7 +283,7 @@ fn a_row_is_written_only_with_a_change_of_its_parent() {
 
 #[test]
 fn a_commit_that_could_restart_the_number_is_invalid() {
-    for how in ["add zero", "subtract", "set blindly", "put lower", "require no parent"] {
+    for how in ["add zero", "subtract", "set blindly", "put lower", "require no parent", "SDK's removal"] {
         let scenario = consumer(with_three_changes(), two_tables()).when(step(how));
         let scenario =
             scenario.then_quarantined(Reason::Permanent, r#"must increment "changes" of its parent in table "teams""#);
@@ -331,6 +340,29 @@ fn a_parent_that_is_a_row_of_another_list_increments_that_parent_too() {
         let scenario = consumer(given, club.clone()).when(step(how)).then_has("teams", "t", json!({"changes": 4}));
         scenario.then_has("clubs", "t", json!({"changes": 1}));
     }
+    let orphan = consumer(with_a_member().table("clubs", ["pk"]), club).when(step("delete unchecked")).then_applied();
+    assert_eq!(["rows", "teams", "clubs"].map(|table| orphan.kit().memory().items(table).len()), [0; 3]);
+}
+
+#[test]
+fn two_tables_of_rows_each_increment_their_own_number() {
+    let scenario = consumer(with_three_changes().table("invitations", ["pk", "sk"]), two_tables());
+    scenario.when(step("two numbers")).then_has("teams", "t", json!({"changes": 4, "invited": 1}));
+}
+
+#[test]
+fn without_a_parent_a_delete_checks_the_rows_that_it_has_listed() {
+    let other_leaves = |memory: &MemoryStore| {
+        drop(memory.delete_batch("rows", vec![item([("pk", text("t")), ("sk", text("MEMBER#2"))])]).now_or_never());
+    };
+    let with_members = |count| {
+        (2..=count).fold(with_a_member(), |given, n| given.put("rows", json!({"pk": "t", "sk": format!("MEMBER#{n}")})))
+    };
+    let scenario = consumer(with_members(2), two_tables()).before_commit(other_leaves).when(step("leave unless last"));
+    assert_eq!(members(scenario.then_applied().kit().memory()), 1);
+
+    let long = consumer(with_members(150), two_tables()).when(step("leave unless last")).then_applied();
+    assert_eq!(members(long.kit().memory()), 149);
 }
 
 #[test]

@@ -6,6 +6,7 @@
 //! first commit.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
 
@@ -16,6 +17,7 @@ use crate::mistakes::Mistake;
 use crate::store::Item;
 use crate::store::item_id::Address;
 use crate::store::limits::MAX_ACTIONS;
+use crate::store::schema::Schema;
 
 /// The checks that do not fit into a transaction, which then has none.
 #[derive(Debug, thiserror::Error)]
@@ -69,20 +71,25 @@ fn add_checks(
     let written = || actions.iter().take(end).skip(first).filter_map(Address::of);
     let mut known = HashSet::new();
     // DynamoDB refuses a second action also if one names the table by its ARN. That write is stopped as `guard-dropped`.
-    let needs_check = |read: &&Sighting| {
-        read.checked_table.is_some()
-            && known.insert(read.id.clone())
-            && !written().any(|write| write.may_be_same(read.address()))
+    let mut needs_check = |(read, _): &(&Sighting, &Arc<Schema>)| {
+        known.insert(read.id.clone()) && !written().any(|write| write.may_be_same(read.address()))
     };
-    let reads: Vec<&Sighting> = seen.sightings.iter().filter(needs_check).collect();
+    let checked = seen.sightings.iter().filter_map(|read| Some((read, read.checked_table.as_ref()?)));
+    let mut reads = Vec::from_iter(checked.filter(&mut needs_check));
 
     // Building a check takes time for every read, so they are counted first.
-    if let Some(read) = reads.first().filter(|_| actions.len() + reads.len() > MAX_ACTIONS) {
+    if let Some((read, _)) = reads.first().filter(|_| actions.len() + reads.len() > MAX_ACTIONS) {
         return Err(TooManyChecks { checks: reads.len(), table: read.table.clone(), others: actions.len() });
     }
-    let check = |read: &&Sighting| {
-        let write =
-            Write::new(read.checked_table.as_ref()?, Ok((Item::clone(&read.key), Operation::Update(Vec::new()))));
+    // These get only the room that is left, so that a job can still delete a long list of such rows in parts.
+    let parents = intents.iter().filter_map(|intent| intent.parent.as_deref());
+    let orphans =
+        parents.flat_map(|parent| seen.sightings.iter().filter_map(|read| Some((read, parent.table_of_orphan(read)?))));
+    let room = MAX_ACTIONS.saturating_sub(actions.len() + reads.len());
+    reads.extend(orphans.filter(needs_check).take(room));
+
+    let check = |(read, table): &(&Sighting, &Arc<Schema>)| {
+        let write = Write::new(table, Ok((Item::clone(&read.key), Operation::Update(Vec::new()))));
         // Only a condition of the user can be invalid.
         let (action, intent) = Action::Typed(write).build(seen).ok()?;
         Some((*action, Intent { is_added_check: true, ..intent }))

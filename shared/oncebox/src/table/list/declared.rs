@@ -11,7 +11,9 @@ type Covers = Box<dyn Fn(&Item) -> bool>;
 
 #[derive(Default)]
 struct Uses {
-    guarded: Vec<(String, Covers)>,
+    /// The tables whose parents are in another one. If no list shows which of their items are rows, all count.
+    declared: Vec<String>,
+    lists: Vec<(String, Covers)>,
     /// The table and the key of each typed write without a guard.
     unguarded: Vec<(String, Item)>,
 }
@@ -23,14 +25,21 @@ tokio::task_local! {
 /// Runs functions on this thread, and returns a table whose rows one of them guards and one writes without that guard.
 #[doc(hidden)]
 pub fn find_unguarded_writer<T>(functions: impl FnOnce() -> T) -> (T, Option<String>) {
-    let (output, Uses { guarded, unguarded }) =
+    let (output, Uses { declared, lists, unguarded }) =
         USES.sync_scope(RefCell::default(), || (functions(), USES.with(RefCell::take)));
-    let is_row = |(table, key): &(String, Item)| guarded.iter().any(|(of, covers)| of == table && covers(key));
+    let is_row = |(table, key): &(String, Item)| {
+        let mut lists = lists.iter().filter(|(of, _)| of == table).peekable();
+        if lists.peek().is_some() { lists.any(|(_, covers)| covers(key)) } else { declared.contains(table) }
+    };
     (output, unguarded.into_iter().find(is_row).map(|(table, _)| table))
 }
 
-pub(super) fn note_guard(table: &str, covers: impl FnOnce() -> Covers) {
-    _ = USES.try_with(|uses| uses.borrow_mut().guarded.push((table.to_owned(), covers())));
+pub(super) fn note_declaration(table: &str) {
+    _ = USES.try_with(|uses| uses.borrow_mut().declared.push(table.to_owned()));
+}
+
+pub(super) fn note_list(table: &str, covers: impl FnOnce() -> Covers) {
+    _ = USES.try_with(|uses| uses.borrow_mut().lists.push((table.to_owned(), covers())));
 }
 
 pub(super) fn note_writes(actions: &[Action]) {

@@ -21,9 +21,9 @@ use tokio::time::Instant;
 
 use crate::database::Database;
 use crate::database::applied::MAX_WAIT;
-use crate::guard::{Guard, ItemCopy, Seen};
+use crate::guard::{Guard, ItemCopy, Seen, Sighting};
 use crate::store::attributes::string;
-use crate::store::item_id::{Address, ItemId, table_name};
+use crate::store::item_id::{Address, ItemId, is_equal, table_name};
 use crate::store::schema::{LAST_ROWS, Schema};
 use crate::store::tokens::{clause_of, is_word};
 use crate::store::{CONFLICT, CancelCode, CancelReason, Item, StoreError};
@@ -44,8 +44,8 @@ pub(crate) struct ParentWrite {
     key: Item,
     /// Empty if a put only keeps the attribute.
     rows: Vec<Rows>,
-    /// The number that each attempt increments, because the action cannot take an addition.
-    pub(super) number: Option<String>,
+    /// The numbers that each attempt increments, because the action cannot take an addition.
+    pub(super) numbers: Vec<String>,
     /// Whether the action only checks a parent that is missing, because the commit only deletes rows.
     pub(super) can_be_missing: bool,
 }
@@ -71,7 +71,7 @@ pub(in crate::table) struct Renewal {
 
 impl ParentWrite {
     pub(super) fn new(table: &str, key: Item) -> Self {
-        Self { table: table.to_owned(), key, rows: Vec::new(), number: None, can_be_missing: false }
+        Self { table: table.to_owned(), key, rows: Vec::new(), numbers: Vec::new(), can_be_missing: false }
     }
 
     /// Adds the other writes of parents that were read. The code never gets the attribute, so it cannot put it back.
@@ -102,6 +102,18 @@ impl ParentWrite {
         self.add_rows(Rows { table: Arc::clone(table), keys: vec![key], awaited });
     }
 
+    /// Returns the table of a listed row for which no parent stands, because that is missing and stays so. Others can then delete the
+    /// row without a trace.
+    pub(in crate::table) fn table_of_orphan(&self, row: &Sighting) -> Option<&Arc<Schema>> {
+        let has_row = |Rows { table, keys, awaited }: &&Rows| {
+            let partition = keys.first().and_then(|key| key.get(&table.partition_key));
+            matches!(awaited, Some(None))
+                && table.name == row.table
+                && is_equal(row.key.get(&table.partition_key), partition)
+        };
+        self.rows.iter().filter(|_| self.can_be_missing && row.is_checked).find(has_row).map(|rows| &rows.table)
+    }
+
     /// Adds the rows of another event in the same transaction.
     pub(in crate::table) fn join(&mut self, other: &Self) {
         other.rows.iter().cloned().for_each(|rows| self.add_rows(rows));
@@ -125,7 +137,7 @@ impl ParentWrite {
     /// Returns whether its action can be folded with those of other events.
     pub(in crate::table) fn can_be_shared(&self, guard: Option<&Guard>) -> bool {
         !self.rows.is_empty()
-            && self.number.is_none()
+            && self.numbers.is_empty()
             && !self.can_be_missing
             && guard.is_none_or(|guard| !self.is_known_from(guard))
     }
@@ -136,7 +148,7 @@ impl ParentWrite {
     }
 
     fn needed_names(&self) -> impl Iterator<Item = &str> {
-        std::iter::once(LAST_ROWS).chain(self.number.as_deref())
+        std::iter::once(LAST_ROWS).chain(self.numbers.iter().map(String::as_str))
     }
 
     pub(in crate::table) async fn read(&self, database: &Database) -> Result<Option<Item>, StoreError> {
@@ -162,7 +174,7 @@ impl ParentWrite {
         let old = |name: &str| known?.value(name)?;
         let mut values = Vec::new();
         values.extend(self.name_rows(database, old(LAST_ROWS)).await?.map(|new| (LAST_ROWS.to_owned(), new)));
-        if let Some(name) = &self.number {
+        for name in &self.numbers {
             values.push((name.clone(), next_number(old(name)).map_err(|problem| renewal.error(problem))?));
         }
         Ok(Renewal { values: Some(values), ..renewal })

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use aws_sdk_dynamodb::types::AttributeValue;
 use serde::Serialize;
 
-use super::declared::note_guard;
+use super::declared::note_declaration;
 use crate::store::Item;
 use crate::store::schema::{Parent, Schema};
 use crate::table::Table;
@@ -64,7 +64,7 @@ impl Table {
             .map_err(|usage| format!("guarded_by cannot find the number in table {:?}; {usage}", parents.name()));
         // In a table that holds both, only a list shows which items are its rows.
         if self.name() != parents.name() {
-            note_guard(self.name(), || Box::new(|_| true));
+            note_declaration(self.name());
         }
         Self(Arc::new(Schema { parent: Some(parent), ..Schema::clone(&self.0) }))
     }

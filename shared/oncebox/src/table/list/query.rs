@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::declared::note_guard;
+use super::declared::note_list;
 use super::key_range::{KeyRange, bytes};
 use super::last_rows::last_rows;
 use super::page_size::{MAX_PAGE_BYTES, response_bytes};
@@ -288,7 +288,7 @@ impl List {
         let parent = parent.as_ref().map_err(|problem| self.error("request", problem.clone()))?;
         let key =
             parent.key(partition).map_err(|problem| self.error("request", format!("of the parent, {problem}")))?;
-        note_guard(self.table.name(), || {
+        note_list(self.table.name(), || {
             let (list, parent) = (self.clone(), key.clone());
             Box::new(move |key| {
                 key.get(&list.table.0.partition_key) == list.partition.as_ref()

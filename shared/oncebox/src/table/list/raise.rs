@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem};
+use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem, Update};
 use bigdecimal::Signed;
 
 use super::declared::note_writes;
@@ -16,7 +16,7 @@ use crate::mistakes::Mistake;
 use crate::store::Item;
 use crate::store::item_id::Address;
 use crate::store::schema::{Parent, Schema};
-use crate::store::tokens::tokens;
+use crate::store::tokens::{clause_of, tokens, words};
 use crate::table::condition::comparison::Condition;
 use crate::table::value::attribute::{next_number, numeric};
 use crate::table::write::{Action, Creation, Edit, Operation, Origin, Parts, Write};
@@ -28,12 +28,15 @@ pub(in crate::table) fn raise_parents(
 ) -> Result<Vec<(usize, ParentWrite)>, String> {
     note_writes(actions);
     let mut found: Vec<(usize, ParentWrite)> = Vec::new();
+    // Two tables of rows can have different numbers in one parent.
+    let mut raised: Vec<(usize, String)> = Vec::new();
     // A parent can be a row of another list. Its action comes here once, when it begins to write.
     let mut open = VecDeque::from_iter((0..).zip(&*actions).filter(|(_, action)| is_row(action)).map(|(at, _)| at));
-    while let Some(Action::Typed(Write { table, parts: Ok(row), .. })) = open.pop_front().and_then(|at| actions.get(at))
-    {
-        let (table, row_key, is_delete) =
-            (Arc::clone(table), row.key.clone(), matches!(row.operation, Operation::Delete));
+    while let Some(at) = open.pop_front() {
+        let Some(Action::Typed(Write { table, parts: Ok(row), .. })) = actions.get(at) else { continue };
+        let needs_parent = !matches!(row.operation, Operation::Delete)
+            && !found.iter().any(|(position, write)| *position == at && write.can_be_missing);
+        let (table, row_key) = (Arc::clone(table), row.key.clone());
         let Some((parent, key)) = parent_of(&table, row)? else { continue };
         let address = Address { table: &parent.table.name, attributes: &key, is_key: true };
         let is_parent = |action: &Action| action.address().is_some_and(|written| written.may_be_same(address));
@@ -43,17 +46,20 @@ pub(in crate::table) fn raise_parents(
         });
         let Some(action) = actions.get_mut(position) else { continue };
         if found.iter().all(|(known, _)| *known != position) {
-            let (was_row, mut write) = (is_row(action), ParentWrite::new(&parent.table.name, key));
-            if !parent.is_changed_by(action, seen) {
-                parent.raise(action, &mut write, seen)?;
-            }
-            open.extend((!was_row && is_row(action)).then_some(position));
-            found.push((position, write));
+            found.push((position, ParentWrite::new(&parent.table.name, key)));
         }
         let Some((_, write)) = found.iter_mut().find(|(known, _)| *known == position) else { continue };
+        if !raised.iter().any(|(known, number)| *known == position && *number == parent.number) {
+            let was_row = is_row(action);
+            if !parent.is_changed_by(action, seen) {
+                parent.raise(action, write, seen)?;
+            }
+            open.extend((!was_row && is_row(action)).then_some(position));
+            raised.push((position, parent.number.clone()));
+        }
         write.add_row(&table, row_key, seen);
-        write.can_be_missing &= is_delete;
-        if !is_delete && is_for_missing_item(action) {
+        write.can_be_missing &= !needs_parent;
+        if needs_parent && is_for_missing_item(action) {
             return Err(parent.problem("requires that this parent is missing; insert the parent instead"));
         }
     }
@@ -68,6 +74,13 @@ fn is_row(action: &Action) -> bool {
 fn is_for_missing_item(action: &Action) -> bool {
     matches!(action, Action::Typed(Write { creation: Creation::Never, parts: Ok(parts), .. })
         if parts.conditions.iter().any(|(_, condition)| matches!(condition, Condition::Missing)))
+}
+
+fn can_create(action: &TransactWriteItem) -> bool {
+    let clauses = |update: &Update| {
+        words(&update.update_expression).filter_map(clause_of).any(|clause| ["SET", "ADD"].contains(&clause))
+    };
+    action.put.is_some() || action.update.as_ref().is_some_and(clauses)
 }
 
 /// Returns the parent of a row with its key. In a table that holds both, the parent is no row.
@@ -96,11 +109,14 @@ impl Parent {
             Action::Typed(Write { parts: Ok(parts), origin, creation, .. }) => (parts, origin, creation),
             // It fails the commit with its own cause.
             Action::Typed(_) => return Ok(()),
-            Action::Sdk(action) if action.condition_check.is_some() => {
-                return Err(self.problem("has the SDK's check of this parent; check it with table.item(key) instead"));
+            // With the number, it would create a parent that is missing.
+            Action::Sdk(action) if !can_create(action) => {
+                return Err(self.problem(
+                    "only checks this parent, or removes from it, with the SDK; use table.item(key) for that",
+                ));
             }
             Action::Sdk(_) => {
-                write.number = Some(self.number.clone());
+                write.numbers.push(self.number.clone());
                 return Ok(());
             }
         };
@@ -121,7 +137,7 @@ impl Parent {
                 match item.get_mut(&self.number).filter(|_| is_guarded) {
                     Some(new) if numeric(new) == old.and_then(numeric) => *new = next_number(old)?,
                     Some(_) if matches!(origin, Origin::Put(_)) => return Err(changes_it()),
-                    _ => write.number = Some(self.number.clone()),
+                    _ => write.numbers.push(self.number.clone()),
                 }
             }
             Operation::Delete => {}
