@@ -46,7 +46,6 @@ pub(crate) use attributes::parse_attributes;
 pub use attributes::{MessageAttribute, MessageAttributes};
 #[cfg(feature = "aws")]
 pub(crate) use content::json_hash;
-#[cfg(feature = "router")]
 pub use define::Event;
 pub use emit::Emit;
 pub use envelope::{Cause, Envelope, Malformed};
