@@ -151,7 +151,8 @@ class Release(Trial):
 
     def test_its_timers_take_effect_once_and_its_cancel_wins(self):
         old, new = binaries_of(NEWEST), binaries_of_today()
-        self.start(ROOT / TEMPLATES["sam"], "--providers", "--parameter=OutboxKeepDays=7", NO_LOOK_AHEAD, "--env=inventory:PAYMENT_TIMEOUT_SECONDS=1")
+        self.start(ROOT / TEMPLATES["sam"], "--providers", "--parameter=OutboxKeepDays=7",
+                   NO_LOOK_AHEAD, "--env=inventory:PAYMENT_TIMEOUT_SECONDS=1")
         planned = orders.plan(orders.FEWEST)
         orders.seed(self.system, planned)
         self.deploy(old, "payment")

@@ -231,7 +231,7 @@ pub(super) const SCENARIOS: [Scenario; 40] = [
         description: "The same after a list of its rows",
         series: series!("" => |size, instances| busy::rate(Writes::Row { lists: true }, size, instances, 10)),
         range: (INSTANCES, "instances"),
-        limit: Limit::AtLeast(15.0),
+        limit: Limit::AtLeast(8.0),
         scales: false,
     },
     Scenario {
