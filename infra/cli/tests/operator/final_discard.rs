@@ -232,7 +232,10 @@ async fn every_answer_about_an_edited_message_that_fails_again_leads_to_steps_th
     wait_for_row(stack, "again", "billing quarantined").await;
     stack.wait_for_empty_queue("billing").await;
     assert_eq!(tool.json(&["quarantine", "edit", "again", "--attribute", "tenant=a", "--yes"]).0, 0);
+    // A redrive ends with status 1 if the consumer rejects the message before the command is done.
+    stack.enable_event_sources("billing", false).await.unwrap();
     assert_eq!(tool.json(&["quarantine", "redrive", "again", "--yes"]).0, 0);
+    stack.enable_event_sources("billing", true).await.unwrap();
     stack.wait_for_empty_queue("billing").await;
 
     let advice = tool.text(&["trace", "again"]);
