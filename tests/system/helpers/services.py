@@ -141,7 +141,8 @@ class Service:
         return f"Order#{order}"
 
     def rows(self, table):
-        return scan(self.aws, self.names.tables[table])
+        """Leaves out the heads of the outbox, which are no events."""
+        return [row for row in scan(self.aws, self.names.tables[table]) if row.get("sk") != "#head"]
 
     def quarantined(self):
         """Parts of a large body and the operator's records have no owner."""
