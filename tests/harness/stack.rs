@@ -145,12 +145,15 @@ impl Stack {
     /// Returns an error if the emulator does not respond with JSON.
     pub async fn enable_event_sources(&self, function: &str, enabled: bool) -> Result<(), reqwest::Error> {
         let url = self.lambda_url("event-source-mappings");
-        let list = self.http.get(format!("{url}/?FunctionName={}", self.name(["functions", function]))).send().await?;
-        let list: Value = list.error_for_status()?.json().await?;
+        // LocalStack finds the service in the scope of a signature, which it does not check.
+        let scope = "AWS4-HMAC-SHA256 Credential=test/20270101/us-east-1/lambda/aws4_request";
+        let list = self.http.get(format!("{url}?FunctionName={}", self.name(["functions", function])));
+        let list: Value = list.header("authorization", scope).send().await?.error_for_status()?.json().await?;
         for mapping in list.get("EventSourceMappings").and_then(Value::as_array).into_iter().flatten() {
             let id = mapping.get("UUID").and_then(Value::as_str).unwrap_or_default();
             let change = json!({ "Enabled": enabled });
-            self.http.put(format!("{url}/{id}")).json(&change).send().await?.error_for_status()?;
+            let request = self.http.put(format!("{url}/{id}")).header("authorization", scope);
+            request.json(&change).send().await?.error_for_status()?;
         }
         Ok(())
     }
