@@ -493,6 +493,30 @@ async fn a_producer_that_adds_to_none_learns_that_the_item_is_deleted() {
     assert!(matches!(result, Err(CommitError::ConditionFailed { .. })), "{result:?}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_producer_adds_to_none_that_others_keep_replacing_and_restoring() {
+    // Each list has the attribute before each request. It is a number during the probe, or during the corrected write.
+    for values in [&[None, Some(5), None][..], &[None, None, Some(5), None], &[None, Some(5), None, Some(5), None]] {
+        let (memory, store, outbox) = producer();
+        for &value in values {
+            let (memory, value) = (memory.clone(), value.map_or(AttributeValue::Null(true), number));
+            store.before(Operation::Transact, async move || set(&memory, "paid", value));
+            store.on(Operation::Transact, Fault::Pass);
+        }
+        outbox.commit(Transaction::new().apply(accounts().item("a").add("paid", 1))).await.unwrap();
+        assert_eq!((&memory.item("accounts", ["a"]).unwrap()["paid"], store.unused()), (&number(1), 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_is_refused_an_addition_that_stays_invalid() {
+    let (memory, store, outbox) = producer();
+    set(&memory, "paid", AttributeValue::N("9".repeat(38)));
+    let result = outbox.commit(Transaction::new().apply(accounts().item("a").add("paid", 2))).await;
+    assert!(matches!(result, Err(CommitError::Rejected(_))), "{result:?}");
+    assert_eq!(store.calls().len(), 7);
+}
+
 #[test]
 fn a_false_condition_outranks_the_addition_to_a_string_that_it_prevents() {
     let add = |reads: Reads| async move {

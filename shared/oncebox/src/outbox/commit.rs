@@ -51,6 +51,10 @@ pub(crate) const DIRECT_TIME: Duration = Duration::from_millis(100);
 /// function about 16 times through SNS and SQS, but its count does not pass through a table's stream.
 const RELAY_EVERY_HOPS: u64 = 8;
 
+/// How often a commit asks why an addition is invalid. Others can write `NULL` again after a probe, and no queue repeats a
+/// producer's commit.
+const MAX_PROBES: usize = 3;
+
 const NO_INBOX: &str = "an idempotent transaction needs an inbox table; set INBOX_TABLE, or call Outbox::inbox";
 
 /// Publishes committed rows for a producer. It is a trait, because the relay depends on the outbox, and not the reverse.
@@ -479,7 +483,11 @@ impl Outbox {
     /// Sends a transaction until DynamoDB confirms or refuses it, or until the time is over.
     async fn send(&self, commit: &mut PreparedCommit<'_>, deadline: Deadline) -> Result<(), UnconfirmedCommit> {
         let send = async {
+            let mut probes = 0..MAX_PROBES;
             while let Err(FailedWrite { mut error, may_be_ours: is_in_doubt }) = commit.send_actions(deadline).await {
+                if error.has_invalid_action() && probes.next().is_some() {
+                    commit.intents.iter_mut().for_each(Intent::allow_probe);
+                }
                 // A review can correct an action for the item that DynamoDB has returned. The corrected actions would get a
                 // new token, so they and an attempt in doubt could both commit.
                 let review = if is_in_doubt {

@@ -165,6 +165,11 @@ impl Intent {
         self.typed.as_ref().is_some_and(|write| write.probe == Probe::FoundNoCause)
     }
 
+    /// Lets an invalid addition be probed again.
+    pub(crate) fn allow_probe(&mut self) {
+        self.typed.iter_mut().filter(|typed| !typed.is_probe()).for_each(|typed| typed.probe = Probe::NotSent);
+    }
+
     /// Returns whether the write adds to an attribute of `item` that is neither a number nor `NULL`.
     pub(crate) fn adds_to_other_type(&self, item: Option<&Item>) -> bool {
         let edits = self.typed.iter().flat_map(|write| write.parts.edits());
