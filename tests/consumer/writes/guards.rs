@@ -511,8 +511,9 @@ async fn a_producer_adds_to_none_that_others_keep_replacing_and_restoring() {
 #[tokio::test(start_paused = true)]
 async fn a_producer_is_refused_an_addition_that_stays_invalid() {
     let (memory, store, outbox) = producer();
-    set(&memory, "paid", AttributeValue::N("9".repeat(38)));
-    let result = outbox.commit(Transaction::new().apply(accounts().item("a").add("paid", 2))).await;
+    set(&memory, "note", text("x".repeat(400_000)));
+    let too_large = accounts().item("a").add("paid", 1).set("more", "x".repeat(20_000));
+    let result = outbox.commit(Transaction::new().apply(too_large)).await;
     assert!(matches!(result, Err(CommitError::Rejected(_))), "{result:?}");
     assert_eq!(store.calls().len(), 7);
 }
