@@ -7,8 +7,6 @@ import re
 from pathlib import Path
 from urllib.parse import unquote
 
-APPENDIX = ("docs/decisions.md", "docs/appendix/")
-
 # mdBook and rustdoc escape `<` in text and put every attribute in double quotes.
 REFERENCE = re.compile(r'<(?:a|img|link|script|iframe)\b[^>]*?\s(?:href|src)="([^"]*)"')
 ID = re.compile(r'<[^<>]*?\sid=(?:"([^"]*)"|([^\s>]+))')
@@ -62,5 +60,5 @@ def functions(api: Path) -> int:
 
 
 def words_for_users(pages: dict[str, str]) -> int:
-    """Counts the words of the pages outside the appendix, as `wc -w` does."""
-    return sum(len(text.split()) for path, text in pages.items() if not path.startswith(APPENDIX))
+    """Counts the words of the pages, as `wc -w` does."""
+    return sum(len(text.split()) for text in pages.values())

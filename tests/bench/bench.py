@@ -2,7 +2,7 @@
 
     BASE=REF   compares the working tree with the functions of this git commit, branch or tag, and fails if it is too slow
     QUICK=1    one short round, to see that everything works
-    WRITE=1    puts the CPU ratios into docs/performance.md, and the other figures into docs/appendix/test-methods.md
+    WRITE=1    puts the CPU ratios into docs/figures.md, and the other figures into tests/bench/README.md
 """
 
 import json
@@ -180,7 +180,7 @@ def report(runs: dict, reference: str) -> tuple[str, dict[str, dict[str, float]]
 
 
 def write_pages(table: str, rounds: int) -> None:
-    """Writes the CPU ratios of the table into the page on performance, and its other columns into the appendix."""
+    """Writes the CPU ratios of the table into the manual, and its other columns into the benchmark's README."""
     rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in table.splitlines()]
     column = rows[0].index("CPU ratio")
     ratios = {(row[0], row[1]): row[column] for row in rows[2:] if row[column]}
@@ -189,8 +189,8 @@ def write_pages(table: str, rounds: int) -> None:
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     machine = f"{os.cpu_count()} cores ({model[1] if model else 'unknown processor'}, {os.uname().machine})"
     measured = f"Measured with `make bench` on {date.today():%-d %B %Y}, on {machine}, in {rounds} rounds.\n"
-    write_section("performance.md", "cpu ratios", f"{markdown(summary)}\n{measured}")
-    write_section("appendix/test-methods.md", "benchmark", markdown([row[:column] + row[column + 1:] for row in rows]))
+    write_section("docs/figures.md", "cpu ratios", f"{markdown(summary)}\n{measured}")
+    write_section("tests/bench/README.md", "benchmark", markdown([row[:column] + row[column + 1:] for row in rows]))
 
 
 def markdown(rows: list[list[str]]) -> str:
@@ -198,8 +198,8 @@ def markdown(rows: list[list[str]]) -> str:
 
 
 def write_section(file: str, name: str, text: str) -> None:
-    """Replaces what stands between the two comments with this name in a page of the manual."""
-    page = ROOT / "docs" / file
+    """Replaces what stands between the two comments with this name in a page."""
+    page = ROOT / file
     begin, end = f"<!-- {name} -->\n", f"<!-- end of {name} -->"
     before, _, rest = page.read_text().partition(begin)
     _, found, after = rest.partition(end)

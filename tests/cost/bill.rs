@@ -1,9 +1,9 @@
-//! The bills of docs/cost.md, from measured usage, list prices and the assumptions in docs/appendix/test-methods.md.
+//! The bills of docs/figures.md, from measured usage, list prices and the assumptions that the page lists.
 //! `UPDATE_COST=1` writes them into the page.
 
 use crate::usage::{Usage, float};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/cost.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/figures.md");
 const EXAMPLE: &str = include_str!("../../infra/template.yaml");
 const MONTH_SECONDS: f64 = 730.0 * 3600.0;
 const GB: f64 = 1024.0 * 1024.0 * 1024.0;

@@ -1,4 +1,4 @@
-//! Requests and capacity units, counted on an emulator of DynamoDB. If a figure changes here, change it in docs/cost.md
+//! Requests and capacity units, counted on an emulator of DynamoDB. If a figure changes here, change it in docs/figures.md
 //! too.
 
 mod bill;

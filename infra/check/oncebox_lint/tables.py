@@ -79,7 +79,7 @@ def table_format(system: System) -> Problems:
         if _is_format_1(use, _keys(system, properties)):
             remedy = "set INBOX_SORT_KEY to sk" if use.setting == "INBOX_TABLE" else "remove the sort key"
             yield (table, "Properties", "KeySchema"), (
-                f"this {use.setting} has the keys pk and sk of stored format 1 (docs/appendix/formats.md#format-1); "
+                f"this {use.setting} has the keys pk and sk of stored format 1 (UPGRADING.md#format-1); "
                 f"if it has no such rows, {remedy}"
             )
 

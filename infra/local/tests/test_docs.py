@@ -6,11 +6,7 @@ import unittest
 import sources
 from bootstrap import ROOT
 
-PAGES = [ROOT / name for name in ("README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md", "events/samples/README.md",
-                                "shared/oncebox/README.md", "shared/oncebox-testing/README.md", "infra/local/README.md",
-                                "infra/README.md", "infra/dev/README.md", "tests/bench/README.md", "infra/check/README.md",
-                                "examples/tickets/README.md", "functions/README.md", "ARCHITECTURE.md", "RELEASING.md")]
-PAGES += [ROOT / "examples/catalog/README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+PAGES = [ROOT / name for name in sources.listed(ROOT, "*.md")]
 SHELLS = ("", "sh", "bash", "zsh", "shell", "console")
 
 

@@ -1,11 +1,11 @@
-"""docs/lint-rules.md lists exactly the lint rules and the doctor's checks that exist."""
+"""infra/check/RULES.md lists exactly the lint rules and the doctor's checks that exist."""
 
 import re
 import unittest
 
 from bootstrap import ROOT
 
-PAGE = (ROOT / "docs" / "lint-rules.md").read_text()
+PAGE = (ROOT / "infra" / "check" / "RULES.md").read_text()
 
 
 def source(pattern):

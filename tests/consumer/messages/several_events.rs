@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep};
 /// The timeout of the starter's functions.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// DynamoDB with the latencies of `docs/appendix/test-methods.md`, which counts its requests.
+/// DynamoDB with the latencies of `tests/sim/README.md`, which counts its requests.
 #[derive(Debug)]
 struct Slow(MemoryStore, Arc<AtomicUsize>);
 

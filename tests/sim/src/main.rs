@@ -9,8 +9,8 @@
 //! | `MUTANT` | replaces a part of oncebox by a naive design, and stops when it is caught; `list` lists the names |
 //! | `SERIAL=1` | runs only the oracle, which otherwise gets every seed too. It draws five cases for each. `SERIAL=conditions` keeps only the one whose handlers have conditions, and `SERIAL=checked` the two that read in every way with the default settings |
 //! | `ORDER=1` | runs only the writers that overlap on one aggregate, which otherwise get every seed too, and counts the swaps. It takes `SEEDS`, `CALM` and the mutants `no-head` and `plain-read` |
-//! | `LOAD=1` | simulates failures under load, and writes the table in `docs/appendix/test-methods.md` |
-//! | `OUTAGES=1` | simulates long outages, and writes their tables in `docs/reliability.md` and `docs/appendix/test-methods.md`; `providers` runs only those of providers, and a key of their table prints that row |
+//! | `LOAD=1` | simulates failures under load, and writes the tables in `docs/figures.md` and `tests/sim/README.md` |
+//! | `OUTAGES=1` | simulates long outages, and writes their tables in `docs/figures.md`; `providers` runs only those of providers, and a key of their table prints that row |
 
 use std::env;
 use std::process::ExitCode;

@@ -1,10 +1,10 @@
-//! What long outages cost, as a table for `docs/reliability.md`.
+//! What long outages cost, as a table for `docs/figures.md`.
 
 use std::fmt::Write;
 use std::{io, thread};
 
 use crate::audit::Problem;
-use crate::page::{RELIABILITY, write_table};
+use crate::page::{FIGURES, write_table};
 use crate::plan::{Failure, Fault, Plan, Target};
 use crate::run::run;
 use crate::topology::{Subscriber, Topic};
@@ -70,14 +70,14 @@ fn outages() -> Vec<Outage> {
     ]
 }
 
-/// Simulates each outage, writes the table into `docs/reliability.md`, and returns whether all figures are within their
+/// Simulates each outage, writes the table into `docs/figures.md`, and returns whether all figures are within their
 /// limits.
 ///
 /// # Errors
 /// Returns an error if the file cannot be written.
 pub fn write_outage_table() -> io::Result<bool> {
     let (table, is_good) = outage_table();
-    write_table(RELIABILITY, "outages", &table)?;
+    write_table(FIGURES, "outages", &table)?;
     Ok(is_good)
 }
 

@@ -1,9 +1,9 @@
-//! The tables that the simulation writes into the manual.
+//! The tables that the simulation writes into the manual and into its README.
 
 use std::{fs, io};
 
-pub(crate) const RELIABILITY: &str = "docs/reliability.md";
-pub(crate) const TEST_METHODS: &str = "docs/appendix/test-methods.md";
+pub(crate) const FIGURES: &str = "docs/figures.md";
+pub(crate) const README: &str = "tests/sim/README.md";
 
 /// Prints a table, and writes it into `file` between the two comments with this name.
 pub(crate) fn write_table(file: &str, name: &str, table: &str) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! What an outage of a provider costs, as a table for `docs/appendix/test-methods.md`. The load is not scaled down.
+//! What an outage of a provider costs, as a table for `docs/figures.md`. The load is not scaled down.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,7 +13,7 @@ use crate::audit::since_start;
 use crate::events::{Fact, Poison};
 use crate::handlers::{HEALTHY, WITH_KEY, WITHOUT_KEY};
 use crate::lambda;
-use crate::page::{TEST_METHODS, write_table};
+use crate::page::{FIGURES, write_table};
 use crate::plan::{Capacity, Failure, Fault, Plan, Target};
 use crate::run::in_virtual_time;
 use crate::topology::Subscriber;
@@ -139,7 +139,7 @@ pub struct OutageCost {
     pub errors: usize,
 }
 
-/// Simulates each outage, writes the table into `docs/appendix/test-methods.md`, and prints the figures as a line of
+/// Simulates each outage, writes the table into `docs/figures.md`, and prints the figures as a line of
 /// JSON. Returns whether all are within their limits.
 ///
 /// # Errors
@@ -165,7 +165,7 @@ pub fn write_provider_table() -> io::Result<bool> {
         }
         table += " |\n";
     }
-    write_table(TEST_METHODS, "provider outages", &table)?;
+    write_table(FIGURES, "provider outages", &table)?;
     println!("{}", Value::from(figures));
     Ok(is_good)
 }

@@ -16,7 +16,7 @@ use serde_json::{Map, Value, json};
 
 use self::measurement::{Measurement, Size};
 use self::scenarios::{CONTENTION, RECOVERY, Run, SCENARIOS, Scenario};
-use crate::page::{TEST_METHODS, write_table};
+use crate::page::{FIGURES, README, write_table};
 use crate::run::in_virtual_time;
 use crate::world::lock;
 
@@ -24,6 +24,9 @@ const HEAD: &str = "\
 | Key | Scenario | Range | Worst | Limit |
 |---|---|---|--:|--:|
 ";
+const HEAD_OF_RATES: &str = "| Figure | Scenario | Range | Worst |\n|---|---|---|--:|\n";
+/// A figure goes into the manual if its key has one of these parts.
+const FOR_USERS: [&str; 3] = ["per_second", "percent", "late"];
 /// By which factor the calls per event can grow at ten times the load.
 const MAX_GROWTH: f64 = 1.1;
 /// The scenarios that have a plot, with its file and its title.
@@ -44,6 +47,7 @@ pub fn write_load_table(keys: &str) -> io::Result<bool> {
     let mut results = measure_all(chosen.iter().flat_map(|scenario| scenario.runs()).collect()).into_iter();
 
     let (mut table, mut figures, mut is_good) = (HEAD.to_owned(), Map::new(), true);
+    let mut rates = HEAD_OF_RATES.to_owned();
     for scenario in chosen {
         let Scenario { key, description, range: (points, unit), limit, .. } = scenario;
         let own: Vec<_> = results.by_ref().take(scenario.runs().len()).collect();
@@ -68,7 +72,12 @@ pub fn write_load_table(keys: &str) -> io::Result<bool> {
         let worst = limit.worst(&series);
         let figure = if worst < 100.0 { (worst * 100.0).round() / 100.0 } else { worst.round() };
         let (least, most) = (points.iter().min().unwrap(), points.iter().max().unwrap());
-        table += &format!("| `{key}` | {description} | {least} to {most} {unit} | {figure} | {limit} |\n");
+        let row = format!("| `{key}` | {description} | {least} to {most} {unit} | {figure} |");
+        if FOR_USERS.iter().any(|part| key.contains(part)) {
+            rates += &format!("{row}\n");
+        } else {
+            table += &format!("{row} {limit} |\n");
+        }
         // Two scenarios can share a key, unless it is a ratio.
         let earlier = figures.get(*key).and_then(Value::as_f64);
         figures.insert((*key).to_owned(), json!(earlier.map_or(figure, |other| limit.worst(&[vec![other, figure]]))));
@@ -78,7 +87,8 @@ pub fn write_load_table(keys: &str) -> io::Result<bool> {
         }
     }
     if is_whole {
-        write_table(TEST_METHODS, "load", &table)?;
+        write_table(FIGURES, "rates", &rates)?;
+        write_table(README, "load", &table)?;
     }
     println!("{}", Value::from(figures));
     Ok(is_good)

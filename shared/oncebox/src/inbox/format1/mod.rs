@@ -1,4 +1,4 @@
-//! Stored format 1, which the release 0d5e804 wrote. `docs/appendix/formats.md#format-1` describes it for users.
+//! Stored format 1, which the release 0d5e804 wrote. `UPGRADING.md#format-1` describes it for users.
 //!
 //! Its key of an event has no source if the id is a UUID, so its inbox rows cannot be rewritten. Nothing is migrated
 //! therefore. The tables stay in use with their keys, which also lets both versions run side by side: they compete for
