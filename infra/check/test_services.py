@@ -37,7 +37,7 @@ class Samples(unittest.TestCase):
         self.assertEqual(problems(folder / "template.yaml"), [])
 
     def test_the_starter_with_a_consumer_of_another_service_passes(self):
-        function = sample("getting-started.md", "ShipOrderFunction:").partition("  ShipOrder:")[0]
+        function = sample("how-to/consumer.md", "ShipOrderFunction:").partition("  ShipOrder:")[0]
         function = function.replace("ShipOrder", "CloseOrder").replace("ship-order", "close-order")
         sections = (sample("how-to/connect-services.md", "CloseOrder:") + function).split("\n\n")
         edits = [("\n" + each.partition("\n")[0], f"\n{each.rstrip()}") for each in sections]

@@ -250,7 +250,7 @@ class Dev(Running):
 
         wrong = self.template.replace(", ACCOUNTS_TABLE: !Ref AccountsTable", "").replace("!Ref OrdersTable }", "orders }")
         wrong = wrong.replace("VisibilityTimeout: 1200", "VisibilityTimeout: 1199").replace("Path: /orders", "Path: /v2")
-        second = re.search(r"(?s)```yaml\n(.*?)```", (HERE.parents[1] / "docs/getting-started.md").read_text())[1]
+        second = re.search(r"(?s)```yaml\n(.*?)```", (HERE.parents[1] / "docs/how-to/consumer.md").read_text())[1]
         wrong = wrong.replace("Outputs:\n", f"{second.replace('Binary: ship-order', 'Binary: place-order')}Outputs:\n")
         self.save("template.yaml", wrong)
         printed = self.printed("(?s)(?=.*/v2\n).*charge-order cannot start")

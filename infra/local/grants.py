@@ -20,7 +20,7 @@ def grant_for_setting(template: Template, function: str, name: str, value: str) 
 
 
 def _needed(name: str, value: str) -> list[Json]:
-    if name == "PUBLISH_DIRECTLY":  # as in docs/how-to/publish-directly.md
+    if name == "PUBLISH_DIRECTLY":  # as in docs/how-to/options.md#publish-directly
         return [
             {"Action": "sns:Publish", "Resource": {"Ref": "OrdersTopic"}},
             {

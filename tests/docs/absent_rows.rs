@@ -1,4 +1,4 @@
-//! What docs/failures-and-limits.md says about a row that is absent from an unchecked list.
+//! What docs/concurrency.md says about a row that is absent from an unchecked list.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -1,4 +1,4 @@
-//! The login and the sign-up of docs/how-to/producer-details.md.
+//! The login and the sign-up of docs/how-to/producer.md.
 
 use std::time::Duration;
 

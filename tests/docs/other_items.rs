@@ -1,4 +1,4 @@
-//! "Decide by another item" of docs/how-to/tables.md, with its race from testing.md.
+//! "Decide by another item" of docs/concurrency.md, with its race from testing.md.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;

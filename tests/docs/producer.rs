@@ -1,4 +1,4 @@
-//! The examples of docs/how-to/producer.md, of producer-details.md and of the crate's README.
+//! The examples of docs/how-to/producer.md and of the crate's README.
 
 mod invoked {
     use oncebox::prelude::*;

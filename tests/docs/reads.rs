@@ -1,4 +1,4 @@
-//! The examples of docs/how-to/reads.md.
+//! The examples in "Read items and lists" of docs/how-to/tables.md.
 
 use aws_sdk_dynamodb::types::AttributeValue;
 use axum::extract::{Path, Query, State};
@@ -177,7 +177,7 @@ fn a_page_keeps_38_digits_with_and_without_a_filter() {
 
 #[tokio::test]
 async fn a_range_that_ends_before_the_next_day_has_the_whole_last_day() {
-    let page = include_str!("../../docs/how-to/reads.md");
+    let page = include_str!("../../docs/how-to/tables.md");
     assert!(page.contains(r#"`.range("paid#2027-01-01".."paid#2027-02-01")`"#));
     let memory = oncebox_testing::MemoryStore::new().table("app", ["pk", "sk"]);
     for key in ["open#2027-01-20#o-1", "paid#2027-01-01#o-2", "paid#2027-01-31#o-3", "paid#2027-02-01#o-4"] {

@@ -1,4 +1,4 @@
-//! The recipe "Keep a value unique" of docs/how-to/unique-values-and-numbers.md.
+//! The recipe "Keep a value unique" of docs/how-to/tables.md.
 
 use axum::extract::{Path, State};
 use axum::{Json, Router, routing::post};

@@ -237,7 +237,7 @@ fn a_refused_segment_does_not_hide_that_an_earlier_request_was_sent() {
 
 #[test]
 fn the_errors_for_a_whole_url_name_the_recipe() {
-    const RECIPE: &str = "ClientCall, as in docs/how-to/sdk-calls.md#post-to-a-webhook";
+    const RECIPE: &str = "ClientCall, as in docs/how-to/http-calls.md#post-to-a-webhook";
     given(|_| call(Request::post(""))).0.when(&paid()).then_quarantined(Reason::Permanent, RECIPE);
     let with_query =
         Provider::new("pending-calls", "https://chat.test/hook?key=1", Arc::new(ScriptedTransport::default()));

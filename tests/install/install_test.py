@@ -173,7 +173,7 @@ class FromGit(Products, Step):
         library = library.replace('["account_id"]', '["order_id"]').replace("item(&order.account_id)", "item(&order.order_id)")
         (source / "bin/ship-order.rs").write_text(f"{(source / 'bin/charge-order.rs').read_text()}pub mod orders {{\n{library}}}")
         self.addCleanup((source / "bin/ship-order.rs").unlink)
-        self.edit(project.folder / "template.yaml", "Resources:\n", "Resources:\n" + documented("getting-started.md", "ShipOrder:"))
+        self.edit(project.folder / "template.yaml", "Resources:\n", "Resources:\n" + documented("how-to/consumer.md", "ShipOrder:"))
         shipped = "ship-order    OrderPlaced o-1  applied, then duplicate  orders: balance_cents=-450"
         self.assertCountEqual(deliver_twice(project, 2).splitlines(), [*CHARGED_ONCE.splitlines(), shipped])
 

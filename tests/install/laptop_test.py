@@ -237,7 +237,7 @@ def order_at_once(url, accounts):
 
 
 def http_api(origin):
-    return re.sub(r"http://localhost:\d+", origin, documented("how-to/producer-details.md", "CorsConfiguration"))
+    return re.sub(r"http://localhost:\d+", origin, documented("how-to/producer.md", "CorsConfiguration"))
 
 
 class CdkApp(unittest.TestCase):

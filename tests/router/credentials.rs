@@ -49,7 +49,7 @@ fn another_user_and_a_request_without_a_login_get_no_stored_response() {
         then_withheld(api.when_requested(order("k").header(name, bob)));
     }
     let log = log.text();
-    assert!(log.contains("producer-details.md#your-own-login") && !log.contains("S3CRET"), "{log}");
+    assert!(log.contains("producer.md#your-own-login") && !log.contains("S3CRET"), "{log}");
 }
 
 #[test]

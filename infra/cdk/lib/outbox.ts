@@ -150,7 +150,7 @@ export interface WriteOptions {
 
   /**
    * Whether the function publishes its events itself, right after the commit (`PUBLISH_DIRECTLY`). See
-   * docs/how-to/publish-directly.md.
+   * docs/how-to/options.md#publish-directly.
    * @default false
    */
   readonly publishDirectly?: boolean;

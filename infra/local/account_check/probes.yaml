@@ -38,7 +38,7 @@ Resources:
           # Only the policies of the topic and the queue can refuse these.
           - { Effect: Allow, Action: sns:Publish, Resource: !GetAtt Outbox.Outputs.Topic }
           - { Effect: Allow, Action: sqs:SendMessage, Resource: !Sub 'arn:${AWS::Partition}:sqs:*:*:${AWS::StackName}-*' }
-          # As docs/how-to/producer-details.md advises.
+          # As docs/how-to/producer.md advises.
           - { Effect: Allow, Action: lambda:InvokeFunctionUrl, Resource: !GetAtt TargetFunction.Arn }
           - Effect: Allow
             Action: lambda:InvokeFunction

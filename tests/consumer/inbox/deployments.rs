@@ -1,5 +1,5 @@
 //! A copy of an event arrives after its handler or its item has changed. `docs/failures-and-limits.md` and
-//! `docs/how-to/lower-the-cost.md` have the answers.
+//! `docs/how-to/options.md#lower-the-cost` have the answers.
 
 use std::sync::Arc;
 

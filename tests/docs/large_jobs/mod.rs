@@ -1,4 +1,4 @@
-//! The recipes of docs/how-to/large-jobs.md.
+//! The recipes of docs/how-to/large-jobs.md and examples/catalog/import.md.
 
 mod import;
 mod pages;

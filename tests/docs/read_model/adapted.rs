@@ -125,7 +125,7 @@ fn a_decimal_keeps_its_digits_through_snapshot_view_paging_and_the_external_copy
 
 #[test]
 fn with_the_advice_for_rows_with_a_type_a_deleted_product_leaves_both_copies() {
-    let page = include_str!("../../../docs/how-to/read-model.md");
+    let page = include_str!("../../../examples/catalog/README.md");
     let advice = page.split('`').find(|code| code.starts_with("row.r#type")).unwrap();
     assert!(include_str!("adapted.rs").contains(advice));
 

@@ -1,4 +1,4 @@
-//! docs/how-to/share-a-table.md
+//! docs/how-to/act-once-per-order.md#share-a-table-with-another-service
 
 use oncebox::prelude::*;
 use oncebox_testing::{Given, Run, Subscription, System};

@@ -120,7 +120,7 @@ class Commands(unittest.TestCase):
         self.assertIn(": 1. ", self.bash(SCRIPT.replace("kind=kind", "kind=none"), view, products).stdout)
 
     def test_the_scan_finds_a_row_by_the_field_that_does_not_fit(self) -> None:
-        section = (ROOT / "docs/how-to/reads.md").read_text().partition("## Find a row that does not fit")[2]
+        section = (ROOT / "docs/how-to/tables.md").read_text().partition("### Find a row that does not fit")[2]
         table = self.table(
             {"sku": "right", "version": 1, "name": "Lamp"},
             {"sku": "text", "version": "v2"},

@@ -6,7 +6,7 @@ import textwrap
 
 from bootstrap import ROOT
 
-NAMES = ("changes.md", "lower-the-cost.md", "pass-a-tenant.md", "ordered-events.md", "../cli.md", "../operations.md")
+NAMES = ("changes.md", "options.md", "ordered-events.md", "../cli.md", "../operations.md")
 NAMES += ("../../UPGRADING.md",)
 PAGES = "\n".join((ROOT / "docs" / "how-to" / page).read_text() for page in NAMES)
 EXAMPLE_TIME = "2027-01-15T03:00:00Z"

@@ -86,7 +86,7 @@ class Recipes(unittest.TestCase):
             time.sleep(1)
 
     def test_the_starter_publishes_directly(self):
-        add_to_template(*starter_test.samples("how-to/publish-directly.md", "yaml"))
+        add_to_template(*(each for each in starter_test.samples("how-to/options.md", "yaml") if "PUBLISH_DIRECTLY" in each))
         run(f"{starter_test.CARGO_TEST} --no-run", PROJECT, **FOLDERS)
         self.deploy()
         for name in ("outbox-relay", "outbox-sweeper"):
@@ -105,7 +105,7 @@ class Recipes(unittest.TestCase):
     def test_the_starter_moves_to_api_gateway(self):
         edit(TEMPLATE, r"  PlaceOrderUrl:\n(    .*\n)+", "")
         edit(TEMPLATE, r"  IsEmulator: .*\n", "")
-        add_to_template(*(each for each in starter_test.samples("how-to/producer-details.md", "yaml") if "HttpApi" in each))
+        add_to_template(*(each for each in starter_test.samples("how-to/producer.md", "yaml") if "HttpApi" in each))
         run(f"{starter_test.CARGO_TEST} --no-run", PROJECT, **FOLDERS)
         self.deploy()
         self.post_to_output("/orders", {"order_id": "o-1", "account_id": "a-1", "amount_cents": 450})

@@ -81,7 +81,7 @@ class Deployment(unittest.TestCase):
             return sum("published_at" not in row for row in self.aws["dynamodb"].scan(TableName=names.tables["outbox"])["Items"])
 
         first = with_parameters(TEMPLATE, "EventTypes: Shipped\n        Emits: Order")
-        second = with_parameters(second_consumer("getting-started.md"), "EventTypes: Charged\n        Emits: Order")
+        second = with_parameters(second_consumer("how-to/consumer.md"), "EventTypes: Charged\n        Emits: Order")
         # The stack in the middle of its creation or deletion: one consumer is live, and the other has no subscription.
         names = apply(stacks.deploy, re.sub(r"(?s)\n  Publishing:\n.*?Outputs.Publishers", "", first).replace("DependsOn: Publishing", ""))
         for event_type in ("Charged", "Shipped"):

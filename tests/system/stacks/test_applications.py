@@ -273,7 +273,7 @@ class Applications(unittest.TestCase):
             self.assertIn(names.queues[queue].rpartition("/")[2], self.policies(names.functions["charge-order"]))
 
     def test_a_second_consumer_takes_20_lines_and_replaces_nothing(self):
-        lines = second_consumer("getting-started.md")
+        lines = second_consumer("how-to/consumer.md")
         self.assertLessEqual(len(lines.splitlines()), 20)
         self.assert_adds_consumer("nested", TEMPLATE, lines)
 

@@ -275,7 +275,7 @@ impl Request {
         let url = url.and_then(|path| Url::parse(&format!("{}{path}", base.as_str().trim_end_matches('/'))).ok());
         let url = url.ok_or(
             "the path of the request is invalid; it must begin with a slash; to call a webhook's whole URL, use a \
-             ClientCall, as in docs/how-to/sdk-calls.md#post-to-a-webhook",
+             ClientCall, as in docs/how-to/http-calls.md#post-to-a-webhook",
         )?;
         let head = self.headers.iter().fold(self.path.len(), |sum, (name, value)| sum + name.len() + value.len());
         if head > MAX_HEAD {

@@ -340,9 +340,11 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     ///
     /// Only the item then remembers an event, so a copy is applied again unless all of this holds:
     /// * The handler keeps its kind of effect and its item, also in every version to which you could roll back. Before you
-    ///   change either, remove this call and wait for the inbox window.
-    /// * Other code only updates the item. It does not replace or delete it.
+    ///   change either, remove this call and wait for the inbox window. You may switch only between `Upsert::if_newer` and
+    ///   `Upsert::next`, because they recognise each other's record of applied events.
+    /// * Other code only updates the item. It does not replace or delete it, or remove the attributes that record its events.
     /// * No copy of an event loses or changes its `subject` or `aggregatetype`.
+    /// * If a consumer that returns `Change` has an inbox window below the default, you never increase that window.
     ///
     /// The function's role must allow `UpdateItem` or `PutItem` outside of a transaction. A `Change` is quarantined when
     /// its item has grown to 200 KB, which takes about 12,000 events within the inbox window.
@@ -367,6 +369,16 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     ///   them again.
     /// * Without any inbox, only the item of a `Change` can remember `--done`. That item must exist, and the handler
     ///   must not fail.
+    ///
+    /// # Turn inbox rows off or on
+    /// Turn inbox rows off in steps, so that the consumer still recognises duplicates:
+    ///
+    /// 1. Deploy a handler that returns a single-item effect, still with inbox rows.
+    /// 2. When you no longer need to roll back to the old handler, add `remember_in_items_only()`.
+    /// 3. One inbox window later, replace it with `without_inbox()`, which also saves one read of the inbox per event.
+    ///
+    /// To turn them on again, deploy the unchanged handler in a consumer that writes inbox rows. One inbox window later,
+    /// the handler may return another kind of effect.
     pub fn remember_in_items_only(mut self) -> Self {
         self.inner.processor.committer.items_only = true;
         self

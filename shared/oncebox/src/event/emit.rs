@@ -106,6 +106,15 @@ impl Emit {
     ///   `expirationtime`, `expiresat`, `pubsubname`, `receivecount`, `redelivered`, `replyto`, `retrycount`,
     ///   `severitynumber`, `severitytext`, `traceid`, `ttl`, `ttlinseconds`, `knative…` and `kafka…`. Dapr's `topic` is
     ///   not inherited either if the event also has `pubsubname`.
+    ///
+    /// # Limits of fair queues
+    /// * A FIFO destination ignores `fairgroup`, because its message group must be the aggregate, to keep each aggregate's
+    ///   events in order.
+    /// * A message that you redrive from a consumer's quarantine keeps its message group, even if you have edited its
+    ///   `fairgroup`.
+    /// * `oncebox replay --consumer` sends events to a standard queue without a message group. So let a handler read its
+    ///   tenant from an extension, and not from the message group.
+    /// * The relay does not tell tenants apart, so one tenant's backlog in the outbox can delay every tenant.
     pub fn extension(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         let (name, value) = (name.into(), value.into());
         self.note_replaced(&name, &value);
@@ -120,6 +129,10 @@ impl Emit {
     /// without them. Handlers get the exact value.
     ///
     /// The commit fails if the value is empty, if one name gets two values, or if the event has more than 8 of them.
+    ///
+    /// SNS would drop or reject an attribute with a double quote, a backslash, a control character, or a character above
+    /// U+FFFF, such as most emoji. So these are escaped as in JSON, also in the event's type, and AWS does not say how a
+    /// filter policy compares escaped text. Subscribers without oncebox should read the value from the message's body.
     pub fn attribute(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         let (name, value) = (name.into(), value.into());
         self.note_replaced(&name, &value);

@@ -229,7 +229,7 @@ fn parse_url(text: &str, allow_http: bool) -> Result<Url, &'static str> {
     }
     if !url.username().is_empty() || url.password().is_some() || url.query().is_some() || url.fragment().is_some() {
         return Err("it must not have a user, a password, a query or a fragment; to call a webhook's whole URL, \
-                    use a ClientCall, as in docs/how-to/sdk-calls.md#post-to-a-webhook");
+                    use a ClientCall, as in docs/how-to/http-calls.md#post-to-a-webhook");
     }
     Ok(url)
 }

@@ -62,7 +62,7 @@ mistakes! {
     // Writes.
     WriteInHandler = "write-in-handler", Stop,
         "Return the write with .apply(…), or the event with .emit(…), in the Effects or the Transaction. For any other request, \
-         let a handler return a ClientCall, as docs/how-to/sdk-calls.md shows.";
+         let a handler return a ClientCall, as docs/how-to/http-calls.md#call-an-sdk shows.";
     GuardDropped = "guard-dropped", Stop,
         "Read the item into a struct with fewer fields, write less in one transaction, and use one Table for the read and \
          the write.";

@@ -33,6 +33,19 @@ impl Outbox {
     /// would stop the chain after it has invoked one function about 16 times.
     ///
     /// The function needs the relay's permissions to send to the destinations in `routes` and to remove rows.
+    ///
+    /// # Consequences
+    /// * If your function fails to publish an event, for example after a crash, a slow response from SNS or a missing
+    ///   permission, the relay publishes it. The event may then be published twice. The function logs a failure to publish
+    ///   as `events were left to the relay`.
+    /// * The 100 ms are added to a producer's commit, or to a consumer's whole batch.
+    /// * The relay still publishes the events of timers that wait for their due time.
+    /// * If a consumer publishes directly and receives its own events, Lambda can mistake that for an endless loop, and
+    ///   stop invoking it. Watch that function's metric `RecursiveInvocationsDropped`, or set its `RecursiveLoop` to
+    ///   `Allow`.
+    /// * The function uses its own `ROUTES`. Add a new destination to the function's routes first, and then to the relay's
+    ///   routes.
+    /// * If the relay keeps published rows, give the function the same `OUTBOX_KEEP_DAYS`, or call `keep_published`.
     #[must_use]
     pub fn publish_directly(mut self, publisher: Arc<dyn Publisher>, routes: Routes) -> Self {
         self.publisher = Some(Arc::new(Direct(publisher)));

@@ -59,6 +59,25 @@ impl Table {
     /// that only with additions.
     ///
     /// The result is the same, but a reader of the table's stream sees only the last state of each transaction.
+    ///
+    /// # What does not fold
+    /// With or without this call, events do not share a transaction in these cases:
+    ///
+    /// * The handler builds its write with the AWS SDK's types, or returns a `Change`. Build the write with the methods of
+    ///   a `Table`, and return it in `Effects`. A `Change` also stores the ids of applied events in the item, so the item
+    ///   grows.
+    /// * The handler reads the busy item, and also queries a table that the batch's events write to, or an index of that
+    ///   table. Replace the query with `get_item`, which can see the uncommitted writes of the batch's earlier events.
+    /// * The handler reads the busy item, and also awaits something other than its `Reads`, such as your own client, the
+    ///   outbox or a sleep. Your own client would not see the uncommitted writes of the batch's earlier events. So the
+    ///   consumer commits those events first, and then runs the handler again. Await only the `Reads` that the handler
+    ///   receives.
+    /// * The events are in one FIFO group. Use a standard queue, or several groups.
+    /// * The busy item is the [parent that guards a list of rows](Self::guarded_by), and each handler lists those rows and
+    ///   then writes a row. Spread the rows over more parent items. Or keep a count of the rows in the parent, and read
+    ///   that count instead of listing the rows.
+    /// * The inbox table has the old key layout of format 1, or the consumer still writes its inbox rows to an old table
+    ///   too. Finish the migration to an inbox table with the current layout.
     #[must_use]
     pub fn folding(mut self) -> Self {
         Arc::make_mut(&mut self.0).folds = true;
@@ -131,6 +150,10 @@ impl Table {
     ///
     /// The put is blocked if it changes a member of a list that has a stored field which the type lacks or hides, because that can be an
     /// edit or a replacement. A [`Rest`](super::Rest) in the member's struct keeps the fields that it lacks.
+    ///
+    /// A key attribute that the type computes from unchanged fields is not written either. An unchanged field that is
+    /// stored under a serde alias keeps that name, and an unknown enum variant that is read as `#[serde(other)]` keeps its
+    /// stored value. To write a value that a put leaves out, use [`set`](Write::set) or [`replace`](Self::replace).
     ///
     /// # Examples
     /// ```

@@ -28,6 +28,13 @@ use crate::store::schema::Schema;
 /// DynamoDB's limits on an expression allow about 150 conditions on one write, or 20 that compare times.
 ///
 /// An invalid write, such as a change of a key, fails the commit with its cause, and nothing is written.
+///
+/// Older DynamoDB mappers for Java and .NET store a boolean as 0 or 1. A `bool` field of a plain struct reads both forms,
+/// and a put writes the form that is already stored. Conditions for equality convert no other type: for the stored string
+/// `"1"`, `if_eq("count", 1)` is false, and `if_ne("count", 1)` is true.
+///
+/// A newtype around a decimal, such as `Money(Decimal)`, is compared as a number too. If the newtype has
+/// `#[serde(transparent)]`, pass its inner decimal instead, as in `if_ge("balance", price.0)`.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Write({:?})", table.name)]
 #[must_use = "a write does nothing until you pass it to apply"]

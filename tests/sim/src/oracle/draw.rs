@@ -1,6 +1,6 @@
 //! Draws a case from a seed. The handlers of this module read `unchecked`.
 //!
-//! Careful handlers stay within the limits that `docs/failures-and-limits.md` states for guards:
+//! Careful handlers stay within the limits that `docs/concurrency.md` states for guards:
 //!
 //! * They write or check every item that they read.
 //! * They decide nothing else from an attribute with a floor.

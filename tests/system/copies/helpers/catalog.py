@@ -20,7 +20,7 @@ from oncebox_dev.emulator import ARCHITECTURE, end_with_parent, variables
 from oncebox_dev.template import Template
 from tools import conda
 
-PAGE = (ROOT / "docs/how-to/read-model.md").read_text()
+PAGE = (ROOT / "examples/catalog/snapshots.md").read_text()
 RCLONE = "rclone=1.73.3"
 STACK = "catalog-dev"
 PATIENCE_SECONDS = 900  # only against a hang

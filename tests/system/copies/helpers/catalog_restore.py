@@ -66,7 +66,7 @@ def reconcile(catalog, start):
 
 def restore_and_repair(catalog, index):
     """Replaces `new-view` with `restored-view`. Returns how many products have left the search index."""
-    section = PAGE.partition("### When you need new tables")[2].partition("\n#")[0]
+    section = PAGE.partition("## When you need new tables")[2].partition("\n#")[0]
     steps = re.findall(r"(?m)^\d\. \[(.*?)\]", section)
     assert steps == ["Write the missing tombstones", "Take a snapshot", "Remove the old consumer"], "change the check with the page"
 

@@ -173,11 +173,11 @@ impl ApiError {
         let cause = if has_password_field {
             "a repeated request has a field that is named like a password, such as pin, so it does not get the stored response. \
              To replay it, pass the fields that are no password to commit.identified_by(…), as \
-             docs/how-to/producer-details.md#passwords-and-tokens shows"
+             docs/how-to/producer.md#passwords-and-tokens shows"
         } else {
             "a repeated request has a password in a header, or other tokens or cookies than the first one, so it does not get the \
              stored response. If your own code authenticates users, name each with commit.caller(id).run(…), or with \
-             Caller::set in a layer, as docs/how-to/producer-details.md#your-own-login shows. If whoever has a request's key may \
+             Caller::set in a layer, as docs/how-to/producer.md#your-own-login shows. If whoever has a request's key may \
              get its response, name one caller for all guests with commit.caller(\"guest\")"
         };
         Self { cause: Some(cause.to_owned()), ..Self::of(409, Kind::OtherCredentials, detail) }

@@ -33,6 +33,9 @@ impl Table {
     /// the attribute `oncebox_last_rows`, and the next list or write waits for them. The writes of a parent's rows therefore take turns,
     /// except that events of one batch which have not listed them can share a transaction.
     ///
+    /// Deleting rows needs no parent. Without one, a commit that lists rows and deletes some checks the other listed rows
+    /// instead, as far as they fit into its 100 actions.
+    ///
     /// # Examples
     /// ```
     /// use oncebox::prelude::*;

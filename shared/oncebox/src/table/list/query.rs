@@ -147,6 +147,9 @@ impl List {
     /// so code that commits must list through an [unchecked](Table::unchecked) table.
     ///
     /// Each key must be one attribute. If the index has several sort attributes, the token of its first page is invalid.
+    ///
+    /// Reading the second page of such an index fails with `the page token is invalid`, because the token holds only one of
+    /// those attributes. Join the values into one attribute, such as `paid#2027-01-15`, or query that index with the SDK.
     pub fn index<const N: usize>(self, name: &str, keys: [&str; N]) -> Self {
         Self { index: Some(Table::new(name, keys)), ..self }
     }
@@ -155,6 +158,9 @@ impl List {
     ///
     /// A sort key that is a string is ordered and compared as text. Only a time in UTC is compared as a time, and a bound with
     /// another offset fails the read. For the right order of decimals, or of the times within a second, give them one length.
+    ///
+    /// As text, `…00.25Z` comes before `…00Z`, although it is later. For an exact order within a second, you can also store
+    /// the sort key as a number, such as `time.as_millisecond()`.
     pub fn range<K: Serialize>(mut self, range: impl RangeBounds<K>) -> Self {
         // No key is empty, so such a start excludes nothing.
         let start = match range.start_bound() {

@@ -44,6 +44,11 @@ tokio::task_local! {
 /// Make it the last field of its struct, and flatten no other field of that struct. The struct of a whole item needs none, because a
 /// put keeps the other attributes.
 ///
+/// If you read a whole item into a struct with a flattened field, the commit is blocked as `unchecked-read`.
+///
+/// A value that you construct or parse from JSON has no unknown fields. If a `set` with a JSON value would erase stored
+/// unknown fields, the commit is blocked.
+///
 /// # Examples
 /// ```
 /// use oncebox::prelude::*;
