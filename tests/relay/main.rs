@@ -18,6 +18,7 @@ mod quarantine_moves;
 mod redrive;
 mod replay;
 mod sdk_system;
+mod sendable;
 mod settings;
 mod sweeper;
 mod timers;
