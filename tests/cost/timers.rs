@@ -45,17 +45,17 @@ impl Fixture {
     }
 
     /// Runs the firing function once, and returns how many timers it has fired.
-    pub(crate) async fn fire_timers(&self, format: Format) -> usize {
+    pub(crate) async fn fire_timers(&self) -> usize {
         let publisher = Arc::new(self.publisher.clone());
-        let sweeper = Sweeper::new(self.database.clone(), publisher, "outbox", Routes::default()).format(format);
+        let sweeper = Sweeper::new(self.database.clone(), publisher, "outbox", Routes::default()).format(Format::V10);
         sweeper.fire_timers("timers").look_ahead(Duration::ZERO).sweep(self.deadline()).await.unwrap().published
     }
 }
 
 /// Returns the units of an idle run, and those to set, cancel and fire a timer, to apply its event, and to apply any other event.
-async fn units(format: Format) -> [f64; 6] {
+async fn units() -> [f64; 6] {
     let fixture = Fixture::with_timers().await;
-    let outbox = Outbox::new(fixture.database.clone(), "outbox", "/shop").timers("timers").format(format);
+    let outbox = Outbox::new(fixture.database.clone(), "outbox", "/shop").timers("timers").format(Format::V10);
     let commit = async |transaction: Transaction| {
         outbox.commit(transaction).await.unwrap();
         fixture.meter.take().1
@@ -64,7 +64,7 @@ async fn units(format: Format) -> [f64; 6] {
         let event = OrderPlaced { order: order.into(), note: "x".repeat(100) };
         Transaction::new().schedule("unpaid", Duration::from_secs(86_400), event)
     };
-    fixture.fire_timers(format).await;
+    fixture.fire_timers().await;
     let (_, idle) = fixture.meter.take();
     let first = commit(set("o-1")).await;
     let cancel = commit(Transaction::new().cancel::<OrderPlaced>("o-1", "unpaid")).await;
@@ -72,7 +72,7 @@ async fn units(format: Format) -> [f64; 6] {
     let timers = Timers::new(fixture.database.clone(), "timers");
     timers.fire_now(&timers.of("Order#o-2").await.unwrap()[0], fixture.deadline()).await.unwrap();
     fixture.meter.take();
-    assert_eq!(fixture.fire_timers(format).await, 1);
+    assert_eq!(fixture.fire_timers().await, 1);
     let fire = fixture.meter.take().1 - idle;
 
     let consumer = Consumer::new("billing", fixture.database.clone()).inbox("inbox").timers("timers").on(add);
@@ -89,6 +89,5 @@ async fn units(format: Format) -> [f64; 6] {
 
 #[tokio::test(start_paused = true)]
 async fn setting_cancelling_and_firing_a_timer_have_a_fixed_price() {
-    let expected = [[8.5, 3.0, 3.0, 6.0, 4.0, 4.0], [8.5, 3.0, 3.0, 6.0, 9.0, 4.0]];
-    assert_eq!([units(Format::V9).await, units(Format::V10).await], expected);
+    assert_eq!(units().await, [8.5, 3.0, 3.0, 6.0, 9.0, 4.0]);
 }

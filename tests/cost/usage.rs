@@ -7,7 +7,6 @@ use aws_sdk_dynamodb::types::AttributeValue;
 use futures::FutureExt;
 use oncebox::consumer::Consumer;
 use oncebox::event::Message;
-use oncebox::outbox::Format;
 use oncebox::relay::Sweeper;
 use oncebox_testing::{Fault, Operation};
 use oncebox_tests::Capture;
@@ -53,7 +52,7 @@ impl Usage {
     pub(crate) async fn of_idle_timers() -> Self {
         let fixture = Fixture::with_timers().await;
         let (log, _guard) = Capture::start("info");
-        assert_eq!(fixture.fire_timers(Format::V10).await, 0);
+        assert_eq!(fixture.fire_timers().await, 0);
         Self { read_units: fixture.meter.take().1, ..Self::of_log(&log) }
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use oncebox::consumer::{Consumer, Verdict};
 use oncebox::operations::Selection;
+use oncebox::outbox::Format;
 use oncebox::prelude::*;
 use oncebox::relay::Relay;
 use oncebox_testing::text;
@@ -73,7 +74,7 @@ async fn a_handler_reads_the_exact_value_and_its_event_and_timer_are_escaped_onc
     assert_tenant(&mut system);
 
     tokio::time::sleep(Duration::from_secs(601)).await;
-    system.sweeper().fire_timers("timers").sweep(system.fixture.deadline(120)).await.unwrap();
+    system.sweeper().fire_timers("timers").format(Format::V10).sweep(system.fixture.deadline(120)).await.unwrap();
     system.fixture.deliver().await;
     assert_tenant(&mut system);
 }

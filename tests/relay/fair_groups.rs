@@ -6,6 +6,7 @@ use std::time::Duration;
 use oncebox::consumer::{Consumer, Verdict};
 use oncebox::decode;
 use oncebox::operations::{Quarantine, Selection};
+use oncebox::outbox::Format;
 use oncebox::prelude::*;
 use oncebox_testing::text;
 use oncebox_tests::Paid;
@@ -74,7 +75,7 @@ async fn the_event_and_the_timer_of_a_handler_inherit_the_tenant() {
     system.assert_fair_group("acme");
 
     tokio::time::sleep(Duration::from_secs(601)).await;
-    system.sweeper().fire_timers("timers").sweep(system.fixture.deadline(120)).await.unwrap();
+    system.sweeper().fire_timers("timers").format(Format::V10).sweep(system.fixture.deadline(120)).await.unwrap();
     system.fixture.deliver().await;
     system.assert_fair_group("acme");
 }

@@ -150,19 +150,18 @@ async fn a_head_and_a_row_have_these_attributes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_fifo_events_of_format_10_get_a_head() {
+async fn only_fifo_events_get_a_head_and_need_format_10() {
     let fixture = Fixture::new();
     fixture.commit_moves("Standard", &["a1", "a2"]).await;
-    let old = fixture.outbox_with_heads().format(Format::V9);
-    old.commit(Transaction::new().emit(moved("Fifo", "a3")).emit(moved("Fifo", "b1"))).await.unwrap();
+    let unset = fixture.outbox_with_heads().format(Format::default());
+    unset.commit(Transaction::new().emit(moved("Standard", "a3"))).await.unwrap();
+    let error = unset.commit(Transaction::new().emit(moved("Both", "a4"))).await.unwrap_err();
+    assert!(matches!(&error, CommitError::Misconfigured(problem) if problem.contains("OUTBOX_FORMAT must be 10")));
 
     let items = fixture.memory.items("outbox");
     assert!(
-        items.len() == 4 && items.iter().all(|item| item.contains_key("body") && !item.contains_key("commit_position"))
+        items.len() == 3 && items.iter().all(|item| item.contains_key("body") && !item.contains_key("commit_position"))
     );
-    let error = old.commit(Transaction::new().emit(moved("Fifo", "a4")).emit(moved("Both", "a5"))).await.unwrap_err();
-    assert!(matches!(&error, CommitError::Misconfigured(problem) if problem.contains("OUTBOX_FORMAT=10")), "{error}");
-    assert_eq!(fixture.memory.items("outbox").len(), 4);
 }
 
 #[tokio::test(start_paused = true)]
@@ -317,9 +316,11 @@ async fn the_relay_leaves_the_head_of_another_region_alone() {
 #[tokio::test(start_paused = true)]
 async fn a_row_without_a_head_is_sorted_among_the_others_by_its_sequence() {
     let fixture = Fixture::new();
-    for (format, sequence) in [(Format::V9, 2), (Format::V10, 1), (Format::V10, 3)] {
+    // An outbox that does not know the routes writes no head.
+    let without_heads = Outbox::new(fixture.database.clone(), "outbox", "/test");
+    for (outbox, sequence) in [(without_heads, 2), (fixture.outbox_with_heads(), 1), (fixture.outbox_with_heads(), 3)] {
         let event = moved("Fifo", &format!("a{sequence}")).sequence(sequence);
-        fixture.outbox_with_heads().format(format).commit(Transaction::new().emit(event)).await.unwrap();
+        outbox.commit(Transaction::new().emit(event)).await.unwrap();
     }
     assert_eq!(fixture.deliver().await, None);
     assert_eq!(fixture.moves_at(FIFO), ["a1", "a2", "a3"]);

@@ -8,7 +8,7 @@ use aws_sdk_dynamodb::types::{Put, Update};
 use futures::FutureExt;
 use oncebox::dynamodb::{CancelCode, Store, Table};
 use oncebox::event::Emit;
-use oncebox::outbox::{CommitError, Outbox, Transaction};
+use oncebox::outbox::{CommitError, Format, Outbox, Transaction};
 use oncebox::telemetry::redacted_message;
 use oncebox_testing::{
     Fault, Given, MemoryStore, Operation, Producer, Scenario, ScriptedStore, database, item, number, text,
@@ -84,7 +84,7 @@ async fn a_process_that_stalls_after_a_lost_response_sends_no_token_that_dynamod
         let memory = MemoryStore::new().table("accounts", ["id"]).table("timers", ["pk", "sk"]);
         let store = ScriptedStore::new(memory.clone());
         store.on(Operation::Transact, Fault::ResponseLost);
-        let outbox = Outbox::new(database(store.clone()), "outbox", "/test").timers("timers");
+        let outbox = Outbox::new(database(store.clone()), "outbox", "/test").timers("timers").format(Format::V10);
 
         let mut commit = pin!(outbox.commit(transaction));
         while memory.items("outbox").is_empty() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use oncebox::consumer::{Consumer, Verdict};
 use oncebox::operations::Replay;
-use oncebox::outbox::Routes;
+use oncebox::outbox::{Format, Routes};
 use oncebox::prelude::*;
 use oncebox::relay::{Publisher, Relay, Sweeper};
 use oncebox_testing::{ScriptedTransport, SqsBatch, aws_config};
@@ -80,7 +80,7 @@ impl System {
         let publisher = oncebox::aws::publisher(&aws_config(aws.clone()));
         fixture.memory = fixture.memory.table("timers", ["pk", "sk"]);
         fixture.relay = Relay::new(fixture.database.clone(), publisher.clone(), "outbox", routes()).keep_published(7);
-        let outbox = Outbox::new(fixture.database.clone(), "outbox", "/test").timers("timers");
+        let outbox = Outbox::new(fixture.database.clone(), "outbox", "/test").timers("timers").format(Format::V10);
         Self { fixture, aws, publisher, outbox, checked_requests: 0 }
     }
 

@@ -4,6 +4,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
+use oncebox::outbox::Format;
 use oncebox::prelude::*;
 use oncebox_testing::HttpRequest;
 use serde_json::json;
@@ -93,7 +94,7 @@ fn a_missing_table_is_a_server_error() {
     let api = given().producer(|kit| Outbox::new(kit.database(), "outbox", "/shop"));
     let api = api.when_called(async |outbox| {
         let mut statuses = Vec::new();
-        for outbox in [outbox.clone().inbox("inbox"), outbox.clone().timers("timers")] {
+        for outbox in [outbox.clone().inbox("inbox"), outbox.clone().timers("timers").format(Format::V10)] {
             let request = axum::http::Request::post("/").header("idempotency-key", "k").body(String::new()).unwrap();
             let router: Router = outbox.router("shop", Router::new().fallback(cancel));
             statuses.push(tower::ServiceExt::oneshot(router, request).await.unwrap().status());

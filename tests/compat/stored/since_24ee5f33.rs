@@ -11,6 +11,7 @@ use oncebox::consumer::Consumer;
 use oncebox::dynamodb::{Database, List};
 use oncebox::http::Provider;
 use oncebox::operations::{EnvParts, Wired};
+use oncebox::outbox::Format;
 use oncebox::prelude::*;
 use oncebox::time::Deadline;
 use oncebox_testing::{
@@ -105,7 +106,7 @@ impl System {
             let call = HttpCall::idempotent(Request::post("/charges"), 24 * HOUR).operation("charge");
             Ok::<_, HandlerError>(call.then(move |_, _| async move { Ok(count("charge")) }))
         };
-        let outbox = Outbox::new(self.database.clone(), "outbox", "/shop").timers("timers");
+        let outbox = Outbox::new(self.database.clone(), "outbox", "/shop").timers("timers").format(Format::V10);
         let provider = Provider::new("pending-calls", "https://bank.example", self.transport.clone()).unwrap();
         let mut builder = Consumer::new("shop", self.database.clone()).inbox("inbox").outbox(outbox).http(provider);
         if let Some(restored) = restored {

@@ -11,7 +11,7 @@ use oncebox::effect::{Change, Effects};
 use oncebox::event::{Envelope, Message};
 use oncebox::http::{HttpCall, OnUnknown, Provider, Request, Response};
 use oncebox::operations::{CallState, PendingCalls, Quarantine, Timers};
-use oncebox::outbox::{Outbox, Routes, Transaction};
+use oncebox::outbox::{Format, Outbox, Routes, Transaction};
 use oncebox::relay::Sweeper;
 use oncebox::time::Deadline;
 use oncebox_testing::{
@@ -95,7 +95,10 @@ impl System {
     }
 
     fn outbox(&self) -> Outbox {
-        Outbox::new(self.database.clone(), "outbox", "/bank").timers("timers").region("eu-central-1")
+        Outbox::new(self.database.clone(), "outbox", "/bank")
+            .timers("timers")
+            .format(Format::V10)
+            .region("eu-central-1")
     }
 
     async fn write_timers(&self) {
@@ -113,7 +116,7 @@ impl System {
 
         let publisher = Arc::new(MemoryPublisher::default());
         let sweeper = Sweeper::new(self.database.clone(), publisher, "outbox", Routes::default());
-        sweeper.region("eu-central-1").fire_timers("timers").sweep(self.deadline()).await.unwrap();
+        sweeper.region("eu-central-1").fire_timers("timers").format(Format::V10).sweep(self.deadline()).await.unwrap();
         let outbox = self.memory.items("outbox");
         assert_eq!(outbox.len(), 1);
         let fired = Envelope::parse(outbox[0]["body"].as_s().unwrap()).unwrap();

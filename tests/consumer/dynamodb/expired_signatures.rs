@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use oncebox::consumer::{Consumer, Verdict};
 use oncebox::dynamodb::{Database, DynamoStore};
-use oncebox::outbox::{CommitError, Outbox, Transaction};
+use oncebox::outbox::{CommitError, Format, Outbox, Transaction};
 use oncebox::telemetry::redacted_message;
 use oncebox::time::{Clock, Deadline, RandomIds};
 use oncebox_testing::SqsBatch;
@@ -72,7 +72,8 @@ fn payment() -> Payment {
 
 async fn commit(answers: &'static [Answer], transaction: Transaction) -> (Result<(), CommitError>, usize) {
     let (script, database) = Script::start(answers);
-    let result = Outbox::new(database, "outbox", "/test").timers("timers").commit(transaction).await;
+    let result =
+        Outbox::new(database, "outbox", "/test").timers("timers").format(Format::V10).commit(transaction).await;
     let shown = result.as_ref().err().map(|error| redacted_message(error) + &format!("{error:?}"));
     assert!(!shown.unwrap_or_default().contains("SECRET"));
     (result.map(drop), script.attempts())

@@ -85,20 +85,9 @@ fn a_second_value_of_a_message_attribute_is_stopped() {
 }
 
 #[test]
-fn two_events_of_an_aggregate_for_one_fifo_destination_need_format_10() {
+fn two_events_of_an_aggregate_for_one_fifo_destination_are_no_mistake() {
     let two = || Effects::new().emit(due("a").route("Fifo")).emit(due("a").route("Fifo"));
     returning(given().strict(), two).when(payment("a", Pay)).then_applied();
-
-    let old = || given().strict().setting("OUTBOX_FORMAT", "9");
-    returning(old(), two).when(payment("a", Pay)).then_transient("OUTBOX_FORMAT=10").then_nothing_written();
-    let others: [fn() -> Effects; 3] = [
-        || Effects::new().emit(due("a").route("Fifo")).emit(due("b").route("Fifo")),
-        || Effects::new().emit(due("a").route("Fifo")).emit(due("a").route("Other")),
-        || Effects::new().emit(due("a")).emit(due("a")),
-    ];
-    for effects in others {
-        returning(old(), effects).when(payment("a", Pay)).then_applied();
-    }
 }
 
 #[test]

@@ -30,6 +30,8 @@ pub enum Mutant {
     NoMark,
     /// A handler sets its timer again even if that was cancelled.
     BlindRepeat,
+    /// A handler sets its timer again even if another commit has set it.
+    ReplacesNewer,
     /// A fired row keeps the attributes by which a run recognises a waiting one.
     FiredRowWaits,
     /// A commit has neither guards nor checks for what its handler has read.
@@ -80,6 +82,7 @@ impl Mutant {
             | Self::UncheckedDrop
             | Self::NoMark
             | Self::BlindRepeat
+            | Self::ReplacesNewer
             | Self::FiredRowWaits
             | Self::NoGuards
             | Self::NoStops

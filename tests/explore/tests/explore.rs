@@ -71,7 +71,8 @@ fn each_mistake_of_a_claim_is_found() {
     for (mutant, depth, only, breach) in [
         (Mutant::UncheckedDrop, 2, cancel, Breach::TimerLost),
         (Mutant::NoMark, 1, cancel, Breach::TimerLost),
-        (Mutant::BlindRepeat, 1, cancel, Breach::AppliedAfterCancel),
+        (Mutant::BlindRepeat, 2, "Call that sets it again, beside a cancel", Breach::AppliedAfterCancel),
+        (Mutant::ReplacesNewer, 2, "Call that sets it again, beside a move into", Breach::AppliedAfterCancel),
         (Mutant::FiredRowWaits, 2, run_too, Breach::FiredTwice),
     ] {
         let found = run(depth, only, Some(mutant)).violations;

@@ -84,16 +84,6 @@ fn a_renewal_that_is_cancelled_in_its_queue_charges_nothing() {
 }
 
 #[test]
-fn without_format_10_a_fired_timer_can_no_longer_be_cancelled() {
-    given().setting("OUTBOX_FORMAT", "9").system().seeds([0]).function(renewals, after(MINUTE)).run(|run| {
-        fire(run);
-        post_to(run, "/cancel", "k");
-        run.wait(365 * DAY);
-        assert_eq!(charges(run), [13, 0]);
-    });
-}
-
-#[test]
 fn a_timer_that_is_moved_in_its_queue_takes_effect_only_at_the_new_time() {
     system().function(invoices, after(MINUTE)).run(|run| {
         fire(run);
@@ -190,4 +180,34 @@ fn in_a_race_with_a_cancel_both_consumers_apply_the_event_or_neither_does() {
         },
     );
     assert_eq!(results, [[0, 0], [1, 1]].into());
+}
+
+#[test]
+fn a_cancelled_plan_whose_call_is_pending_does_not_replace_the_new_plan() {
+    fn plans(env: &Env) -> impl Function {
+        let route = |transaction: fn() -> Transaction| {
+            post(async move |commit: Commit| commit.run(async |_| Ok((transaction(), ()))).await)
+        };
+        let routes = Router::new()
+            .route("/gold", route(|| Transaction::new().schedule("renew", 60 * MINUTE, ended("a", "gold"))))
+            .route("/cancel", route(|| Transaction::new().cancel::<HoldEnded>("a", "renew")))
+            .route("/basic", route(|| Transaction::new().schedule("renew", 10 * DAY, ended("a", "basic"))));
+        env.router("api", routes)
+    }
+    fn billing(env: &Env) -> impl Function {
+        env.consumer("billing", ()).http(env.provider("BANK")).on(async |event: Message<HoldEnded>| {
+            let call = HttpCall::idempotent(Request::post("/charges").json(&*event)?, DAY);
+            Ok(call.then(async move |_, _| Ok(charge(&event.note).schedule("renew", MONTH, HoldEnded::clone(&event)))))
+        })
+    }
+    given().system().seeds([0]).function(billing, Subscription::all()).run(|run| {
+        run.provider("BANK").always(|_| Response::new(500, ""));
+        run.request(plans, HttpRequest::post("/gold", ()).key("k1"));
+        run.wait(120 * MINUTE);
+        run.request(plans, HttpRequest::post("/cancel", ()).key("k2"));
+        run.request(plans, HttpRequest::post("/basic", ()).key("k3"));
+        run.provider("BANK").always(|_| Response::new(200, ""));
+        run.wait(50 * DAY - 60 * MINUTE);
+        assert_eq!(["gold", "basic"].map(|plan| run.item("plans", "a")[plan].clone()), [1, 2]);
+    });
 }

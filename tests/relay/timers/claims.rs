@@ -1,6 +1,7 @@
 //! The claim of a timer's event, delivery by delivery.
 
 use std::future::ready;
+use std::sync::Arc;
 use std::time::Duration;
 
 use oncebox::consumer::{Builder, Consumer, Verdict};
@@ -10,7 +11,9 @@ use oncebox::event::Envelope;
 use oncebox::operations::AppliedEvent;
 use oncebox::outbox::{CommitError, Format};
 use oncebox::prelude::*;
-use oncebox_testing::{Fault, Operation, SqsBatch, item, number, text};
+use oncebox::relay::Sweeper;
+use oncebox_testing::{Fault, MemoryPublisher, Operation, SqsBatch, item, number, text};
+use oncebox_tests::Capture;
 use tokio::time::advance;
 
 use super::{DAY, HoldEnded, MINUTE, SECOND, World, ended, event_of, unpaid};
@@ -34,19 +37,15 @@ fn cancel() -> Transaction {
 }
 
 impl World {
-    fn outbox_10(&self) -> Outbox {
-        self.outbox().format(Format::V10)
-    }
-
     /// Sets the timer, fires it, and returns its event.
     async fn fire(&self) -> String {
-        self.outbox_10().commit(unpaid(MINUTE, ended("h", ""))).await.unwrap();
+        self.outbox().commit(unpaid(MINUTE, ended("h", ""))).await.unwrap();
         self.fire_next().await
     }
 
     async fn fire_next(&self) -> String {
         advance(MINUTE).await;
-        assert_eq!(self.firing().format(Format::V10).sweep(self.deadline()).await.unwrap().published, 1);
+        assert_eq!(self.firing().sweep(self.deadline()).await.unwrap().published, 1);
         self.last_event()
     }
 
@@ -60,7 +59,7 @@ impl World {
     }
 
     fn consumer(&self, name: &str, effects: fn() -> Effects) -> Consumer {
-        let builder = self.builder(name).outbox(self.outbox_10());
+        let builder = self.builder(name).outbox(self.outbox());
         builder.on(move |_: Message<HoldEnded>| ready(Ok(effects()))).build().unwrap()
     }
 
@@ -86,7 +85,9 @@ impl World {
 
     /// Commits a cancel just before the next transaction.
     fn cancel_before_commit(&self) {
-        let outbox = Outbox::new(oncebox_testing::database(self.memory.clone()), "outbox", "/test").timers("timers");
+        let outbox = Outbox::new(oncebox_testing::database(self.memory.clone()), "outbox", "/test")
+            .timers("timers")
+            .format(Format::V10);
         // A task of its own is outside of the handler's scope.
         let commit = async move { outbox.commit(cancel()).await.map(drop).unwrap() };
         self.store.before(Operation::Transact, async || tokio::spawn(commit).await.unwrap());
@@ -153,7 +154,7 @@ async fn a_restore_redoes_a_claimed_event_and_leaves_a_cancelled_one_and_the_tim
 
     advance(DAY).await;
     world.memory.put_item("counts", item([("id", text("all")), ("n", number(0))]));
-    let builder = world.builder("a").outbox(world.outbox_10()).restore_span(backup, world.database.now());
+    let builder = world.builder("a").outbox(world.outbox()).restore_span(backup, world.database.now());
     let restored = builder.on(move |_: Message<HoldEnded>| ready(Ok(renew()))).build().unwrap();
     advance(MINUTE).await;
     let earlier = world.store.calls().len();
@@ -203,7 +204,7 @@ async fn a_cancel_between_the_read_and_the_commit_wins_for_every_kind_of_effect(
             2 => builder.on(move |_: Message<HoldEnded>| ready(Ok(insert()))),
             3 => builder.on(move |_: Message<HoldEnded>| ready(Ok(refused()))),
             _ => {
-                let transport = std::sync::Arc::new(oncebox_testing::ScriptedTransport::default());
+                let transport = Arc::new(oncebox_testing::ScriptedTransport::default());
                 let provider = oncebox::http::Provider::new("pending-calls", "https://bank.test", transport).unwrap();
                 let call = |_: Message<HoldEnded>| ready(Ok(HttpCall::idempotent(Request::post("/charges"), DAY)));
                 builder.http(provider).on(call)
@@ -238,7 +239,7 @@ async fn a_claim_does_not_fold_with_a_change_of_its_timer_in_the_same_batch() {
     let world = world();
     let body = world.fire().await;
     let stop = Envelope::new("/test", "stop", "Stopped", &()).unwrap().to_json().unwrap();
-    let builder = world.builder("a").outbox(world.outbox_10());
+    let builder = world.builder("a").outbox(world.outbox());
     let builder = builder.on(|_: Message<HoldEnded>| ready(Ok(count().schedule("unpaid", MINUTE, ended("h", "")))));
     let stops = |_: Message<()>| ready(Ok::<_, HandlerError>(count().cancel::<HoldEnded>("h", "unpaid")));
     let consumer = builder.on_type("Stopped", stops).build().unwrap();
@@ -252,7 +253,7 @@ async fn a_claim_does_not_fold_with_a_change_of_its_timer_in_the_same_batch() {
 async fn a_consumer_without_inbox_rows_applies_every_event_and_leaves_a_mark_if_it_changes_the_timer() {
     let world = world();
     let renew = |_: Message<HoldEnded>| ready(Ok(change().schedule("unpaid", MINUTE, ended("h", ""))));
-    let builder = world.builder("items").remember_in_items_only().outbox(world.outbox_10());
+    let builder = world.builder("items").remember_in_items_only().outbox(world.outbox());
     let consumer = builder.on(renew).build().unwrap();
     let first = world.fire().await;
     assert_eq!(world.deliver(&consumer, &first).await, Verdict::Applied);
@@ -272,7 +273,7 @@ async fn an_extension_of_another_event_another_table_or_long_ago_is_ignored() {
     world.commit(cancel()).await;
     let counts = |_: Message<HoldEnded>| ready(Ok(count()));
 
-    // A handler of version 0.3 copies the extension to the events that it emits.
+    // In format 9, a handler has copied the extension to the events that it emitted.
     let mut emitted = Envelope::parse(&body).unwrap();
     emitted.id = "emitted".to_owned();
     assert_eq!(world.deliver(&world.consumer("a", count), &emitted.to_json().unwrap()).await, Verdict::Applied);
@@ -311,14 +312,13 @@ async fn a_call_that_was_stored_without_a_mark_continues_after_a_cancel() {
     let body = world.fire().await;
     let bank = oncebox_testing::ScriptedTransport::default();
     let charges = |table: &str| {
-        let provider =
-            oncebox::http::Provider::new("pending-calls", "https://bank.test", std::sync::Arc::new(bank.clone()));
+        let provider = oncebox::http::Provider::new("pending-calls", "https://bank.test", Arc::new(bank.clone()));
         let call = |_: Message<HoldEnded>| {
             ready(Ok(HttpCall::idempotent(Request::post("/charges"), DAY).then(|_, _| ready(Ok(count())))))
         };
         world.builder("a").timers(table).http(provider.unwrap()).on(call).build().unwrap()
     };
-    // Like version 0.3, this consumer does not check the timer.
+    // As in format 9, this consumer does not check the timer.
     bank.on_send(oncebox_testing::ProviderResult::ResponseLost);
     assert!(matches!(world.deliver(&charges("none"), &body).await, Verdict::Transient(_)));
     world.commit(cancel()).await;
@@ -340,25 +340,77 @@ async fn a_timer_without_a_delay_can_be_cancelled_and_replaced() {
     let world = world();
     let mut bodies = Vec::new();
     for _ in 0..2 {
-        world.outbox_10().commit(unpaid(Duration::ZERO, ended("h", ""))).await.unwrap();
+        world.outbox().commit(unpaid(Duration::ZERO, ended("h", ""))).await.unwrap();
         bodies.push(world.last_event());
     }
     let verdicts = world.deliver_all(&world.consumer("a", count), &[&bodies[0], &bodies[1]]).await;
     assert_eq!(verdicts, [Verdict::Cancelled, Verdict::Applied]);
 }
 
+/// Sets a timer whose event has about `bytes`, as an outbox does that knows this limit of its queue.
+async fn set_large(world: &World, bytes: usize) {
+    let routes = r#"{"*": [{"to": "https://q", "max_bytes": 400000}]}"#.parse().unwrap();
+    world.outbox().routes(routes).commit(unpaid(MINUTE, ended("h", &"x".repeat(bytes)))).await.unwrap();
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_new_timer_needs_room_for_the_extension_and_an_earlier_one_fires_without_it() {
-    let world = world();
+    let (world, (logs, _guard)) = (world(), Capture::start("warn"));
     world.commit(unpaid(MINUTE, ended("h", ""))).await;
     let room = 256 * 1024 - world.row().unwrap()["body"].as_s().unwrap().len() - 100;
-    let large = || unpaid(MINUTE, ended("h", &"x".repeat(room)));
-    assert!(matches!(world.outbox_10().commit(large()).await, Err(CommitError::Invalid(_))));
+    let large = unpaid(MINUTE, ended("h", &"x".repeat(room)));
+    assert!(matches!(world.outbox().commit(large).await, Err(CommitError::Invalid(_))));
 
-    world.commit(large()).await;
-    let body = world.fire_next().await;
+    set_large(&world, room).await;
+    advance(MINUTE).await;
+    let routes = r#"{"*": ["arn:aws:sns:r:1:topic"]}"#.parse().unwrap();
+    let firing = Sweeper::new(world.database.clone(), Arc::new(MemoryPublisher::default()), "outbox", routes);
+    firing.fire_timers("timers").format(Format::V10).sweep(world.deadline()).await.unwrap();
     assert_eq!((event_of(&world.memory.items("outbox")[0]).extensions.get("firedtimer"), world.row()), (None, None));
-    assert_eq!(world.deliver(&world.consumer("a", count), &body).await, Verdict::Applied);
+    assert!(logs.text().contains("a timer fires without the extension firedtimer"));
+    assert_eq!(world.deliver(&world.consumer("a", count), &world.last_event()).await, Verdict::Applied);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_timer_can_be_cancelled_although_the_firing_function_has_no_routes() {
+    let world = world();
+    set_large(&world, 300_000).await;
+    let body = world.fire_next().await;
+    world.commit(cancel()).await;
+    assert_eq!(world.deliver(&world.consumer("a", count), &body).await, Verdict::Cancelled);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claimed_tick_leaves_a_newer_timer_alone_and_logs_that() {
+    let renew = || count().schedule("unpaid", MINUTE, ended("h", "old"));
+    for (is_set_again, expected) in [(false, None), (true, Some("new"))] {
+        let (world, (logs, _guard)) = (world(), Capture::start("warn"));
+        let body = world.fire().await;
+        assert_eq!(world.deliver(&world.consumer("b", count), &body).await, Verdict::Applied);
+        world.commit(if is_set_again { unpaid(DAY, ended("h", "new")) } else { cancel() }).await;
+
+        assert_eq!(world.deliver(&world.consumer("a", renew), &body).await, Verdict::Applied);
+        let note = world.row().map(|row| serde_json::from_str::<HoldEnded>(event_of(&row).data.get()).unwrap().note);
+        assert_eq!((world.count(), note.as_deref()), (2, expected));
+        assert_eq!(logs.text().contains("schedule of its own timer was left out"), is_set_again);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_redoes_the_write_beside_an_emit_at_and_adds_no_timer() {
+    let world = world();
+    let later = || count().emit_at(DAY, ended("h", "later"));
+    let (backup, body) = (world.database.now(), world.fire().await);
+    assert_eq!(world.deliver(&world.consumer("a", later), &body).await, Verdict::Applied);
+    let timers = world.memory.items("timers");
+
+    advance(10 * MINUTE).await;
+    world.memory.put_item("counts", item([("id", text("all")), ("n", number(0))]));
+    let builder = world.builder("a").outbox(world.outbox()).restore_span(backup, world.database.now());
+    let restored = builder.on(move |_: Message<HoldEnded>| ready(Ok(later()))).build().unwrap();
+    advance(MINUTE).await;
+    assert_eq!(world.deliver(&restored, &body).await, Verdict::Applied);
+    assert_eq!((world.count(), world.waiting(), world.memory.items("timers")), (1, 1, timers));
 }
 
 #[tokio::test(start_paused = true)]

@@ -175,7 +175,9 @@ async fn a_setting_turns_the_sweeper_into_the_firing_function() {
     assert!(read(&[("SWEEP", "timer")]).unwrap_err().contains("SWEEP must be outbox or timers"));
     assert!(read(&[("SWEEP", "timers"), ("OUTBOX_TABLE", "outbox")]).unwrap_err().contains("TIMERS_TABLE"));
     let world = one_due().await;
-    let config = read(&[("SWEEP", "timers"), ("OUTBOX_TABLE", "outbox"), ("TIMERS_TABLE", "timers")]).unwrap();
+    let config =
+        read(&[("SWEEP", "timers"), ("OUTBOX_TABLE", "outbox"), ("TIMERS_TABLE", "timers"), ("OUTBOX_FORMAT", "10")])
+            .unwrap();
     let sweeper = config.sweeper(world.database.clone(), Arc::new(MemoryPublisher::default()));
     sweeper.sweep(world.deadline()).await.unwrap();
     assert_eq!(world.fired(), ["first"]);

@@ -1,11 +1,12 @@
 //! Timers, from the commit that schedules them to the effect of their event.
 
-mod calendars;
 mod cancels;
 mod claims;
 mod consumers;
 mod durations;
 mod firing;
+mod format;
+mod once;
 mod operations;
 mod producers;
 mod repeating;
@@ -16,7 +17,7 @@ use std::time::Duration;
 use oncebox::dynamodb::{Database, Item};
 use oncebox::event::{Emit, Envelope};
 use oncebox::operations::Timers;
-use oncebox::outbox::{Due, Outbox, Routes, Transaction};
+use oncebox::outbox::{Due, Format, Outbox, Routes, Transaction};
 use oncebox::relay::{Sweeper, Swept};
 use oncebox::time::Deadline;
 use oncebox_testing::{MemoryPublisher, MemoryStore, ScriptedStore, database};
@@ -60,7 +61,7 @@ impl World {
     }
 
     fn outbox(&self) -> Outbox {
-        Outbox::new(self.database.clone(), "outbox", "/test").inbox("inbox").timers("timers")
+        Outbox::new(self.database.clone(), "outbox", "/test").inbox("inbox").timers("timers").format(Format::V10)
     }
 
     async fn commit(&self, transaction: Transaction) {
@@ -84,7 +85,7 @@ impl World {
     }
 
     fn waiting(&self) -> usize {
-        self.memory.items("timers").len()
+        self.memory.items("timers").iter().filter(|row| row.contains_key("body")).count()
     }
 
     /// Returns the notes of the events in the outbox.
@@ -95,5 +96,7 @@ impl World {
 }
 
 fn firing_on(database: Database) -> Sweeper {
-    Sweeper::new(database, Arc::new(MemoryPublisher::default()), "outbox", Routes::default()).fire_timers("timers")
+    Sweeper::new(database, Arc::new(MemoryPublisher::default()), "outbox", Routes::default())
+        .fire_timers("timers")
+        .format(Format::V10)
 }

@@ -8,7 +8,7 @@ use aws_sdk_dynamodb::types::{
 };
 use oncebox::event::Emit;
 use oncebox::operations::{Replay, Selection, Timer, Timers};
-use oncebox::outbox::{Outbox, Routes, Transaction};
+use oncebox::outbox::{Format, Outbox, Routes, Transaction};
 use oncebox::relay::Sweeper;
 use oncebox::time::Deadline;
 use oncebox_testing::{Fault, MemoryPublisher, Operation, database};
@@ -130,7 +130,7 @@ async fn timers_are_listed_and_fired_through_the_sdk() {
         .unwrap();
 
     let holds = (0..20).fold(Transaction::new(), |all, hold| all.schedule("unpaid", DAY * (1 + hold), ended(hold, "")));
-    Outbox::new(database.clone(), "outbox", "/test").timers("timers").commit(holds).await.unwrap();
+    Outbox::new(database.clone(), "outbox", "/test").timers("timers").format(Format::V10).commit(holds).await.unwrap();
     let timers = Timers::new(database.clone(), "timers");
     let waiting = all(&timers, 8).await;
     assert_eq!(waiting.len(), 20);

@@ -228,7 +228,7 @@ fn consumer(world: &Arc<World>, database: &Database, app: App) -> Consumer<App> 
         Subscriber::Statement => match world.plan.writes {
             Some(writes) => builder
                 .decode(busy_handlers::several_events())
-                .outbox(Outbox::new(database.clone(), "outbox", "/sim").timers(TIMERS))
+                .outbox(Outbox::new(database.clone(), "outbox", "/sim").timers(TIMERS).format(Format::V10))
                 .on(move |event, reads: Reads| busy_handlers::write(writes, event, reads)),
             None => builder.on(handlers::add_to_statement),
         },

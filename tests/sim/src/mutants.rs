@@ -60,6 +60,8 @@ pub enum Mutant {
     NoMark,
     /// A handler sets its timer again even if that was cancelled.
     BlindRepeat,
+    /// A handler sets its timer again even if another commit has set it.
+    ReplacesNewer,
     /// A fired row keeps the attributes by which a run recognises a waiting one.
     FiredRowWaits,
     /// A restore takes the inbox back too, so that nothing remembers what has left the service.
@@ -78,7 +80,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All mutants with a mistake.
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 34] = [
         Self::DualWrite,
         Self::CheckThenInsert,
         Self::AcknowledgeFirst,
@@ -105,6 +107,7 @@ impl Mutant {
         Self::UncheckedDrop,
         Self::NoMark,
         Self::BlindRepeat,
+        Self::ReplacesNewer,
         Self::FiredRowWaits,
         Self::NoReceipts,
         Self::DiscardWithoutRow,
@@ -145,6 +148,7 @@ impl Mutant {
             Self::UncheckedDrop => ("unchecked-drop", false, &[]),
             Self::NoMark => ("no-mark", false, &[]),
             Self::BlindRepeat => ("blind-repeat", false, &[]),
+            Self::ReplacesNewer => ("replaces-newer", false, &[]),
             Self::FiredRowWaits => ("fired-row-waits", false, &[]),
             Self::NoReceipts => ("no-receipts", false, &[]),
             Self::DiscardWithoutRow => ("discard-without-row", false, &[]),
@@ -173,6 +177,7 @@ impl Mutant {
             Self::UncheckedDrop => Some(Flaw::UncheckedDrop),
             Self::NoMark => Some(Flaw::NoMark),
             Self::BlindRepeat => Some(Flaw::BlindRepeat),
+            Self::ReplacesNewer => Some(Flaw::ReplacesNewer),
             Self::FiredRowWaits => Some(Flaw::FiredRowWaits),
             _ => None,
         }

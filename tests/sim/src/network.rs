@@ -219,12 +219,10 @@ impl Store for Network {
         self.trace(|| ("get", table, key.trace()));
         let (world, table) = (Arc::clone(&self.0), table.to_owned());
         self.send(latency::READ, self.failure(), async move {
-            let found = match world.unapplied_item(&table, &key) {
-                Some(old) => old,
-                None => world.tables.get(&table, key.clone()).await?,
-            };
-            let flaws = world.mutant.and_then(Mutant::flaw).into_iter();
-            Ok(flaws.fold(found, |found, flaw| flaw.misread(&table, &key, found)))
+            match world.unapplied_item(&table, &key) {
+                Some(old) => Ok(old),
+                None => world.tables.get(&table, key).await,
+            }
         })
     }
 

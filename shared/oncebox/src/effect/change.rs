@@ -112,6 +112,12 @@ impl Change {
         self
     }
 
+    /// Emits an event later, as [`Effects::emit_at`](super::Effects::emit_at) does.
+    pub fn emit_at(mut self, due: impl Into<Due>, event: impl Into<Emit>) -> Self {
+        self.outgoing.emit_at(due.into(), event.into());
+        self
+    }
+
     /// Sets a timer in the same transaction, as [`Effects::schedule`](super::Effects::schedule) does.
     pub fn schedule(mut self, name: impl Into<String>, due: impl Into<Due>, event: impl Into<Emit>) -> Self {
         self.outgoing.schedule(name.into(), due.into(), event.into());

@@ -84,10 +84,17 @@ impl Effects {
         self
     }
 
-    /// Sets a timer that emits `event` when it is [due](Due), as [`Transaction::schedule`](crate::outbox::Transaction::schedule)
-    /// does. The event inherits like one that is [emitted](Self::emit). The consumer needs an outbox with a timers table.
+    /// Emits `event` when it is [due](Due), as [`Transaction::emit_at`](crate::outbox::Transaction::emit_at) does. The event
+    /// inherits like one that is [emitted](Self::emit). The consumer needs an outbox with a timers table.
+    pub fn emit_at(mut self, due: impl Into<Due>, event: impl Into<Emit>) -> Self {
+        self.outgoing.emit_at(due.into(), event.into());
+        self
+    }
+
+    /// Sets a timer that you can move and cancel, as [`Transaction::schedule`](crate::outbox::Transaction::schedule) does.
     ///
-    /// If the handler sets the timer of its own event again, and that timer has been cancelled, the other effects commit without it.
+    /// A timer continues only its own series. If the handler or its `.then` sets the timer of its own event again, and that timer
+    /// has been cancelled or replaced since it fired, the other effects commit without it.
     pub fn schedule(mut self, name: impl Into<String>, due: impl Into<Due>, event: impl Into<Emit>) -> Self {
         self.outgoing.schedule(name.into(), due.into(), event.into());
         self

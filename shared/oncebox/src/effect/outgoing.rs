@@ -21,6 +21,8 @@ pub(crate) struct TimerChange {
     pub(crate) scheduled: Option<(Due, Emit)>,
     /// Whether the same transaction has scheduled the timer with another time or event before, which its commit reports.
     pub(crate) is_second: bool,
+    /// Whether the commit names the timer after the id of its event. Until then, and so in receipts, its name is empty.
+    pub(crate) is_unnamed: bool,
 }
 
 /// The identity of a timer.
@@ -66,19 +68,18 @@ impl Outgoing {
         has_list.then(|| events.map(|tokens| tokens.map(Checksum::of).sum::<Checksum>()).sum())
     }
 
+    pub(crate) fn emit_at(&mut self, due: Due, event: Emit) {
+        self.change(TimerChange { is_unnamed: true, ..TimerChange::set(String::new(), due, event) });
+    }
+
     pub(crate) fn schedule(&mut self, name: String, due: Due, event: Emit) {
-        let key = TimerKey { aggregate: event.aggregate(), event_type: event.event_type().to_owned(), name };
-        // The entity can have any version when the timer fires.
-        self.change(TimerChange { key, scheduled: Some((due, event.sequence(None))), is_second: false });
+        self.change(TimerChange::set(name, due, event));
     }
 
     pub(crate) fn cancel<E: Event>(&mut self, aggregate_id: impl Display, name: String) {
         let aggregate = format!("{}#{aggregate_id}", E::AGGREGATE_TYPE);
-        self.change(TimerChange {
-            key: TimerKey { aggregate, event_type: E::TYPE.to_owned(), name },
-            scheduled: None,
-            is_second: false,
-        });
+        let key = TimerKey { aggregate, event_type: E::TYPE.to_owned(), name };
+        self.change(TimerChange { key, scheduled: None, is_second: false, is_unnamed: false });
     }
 
     /// Adds the events and timers of `later`, as if they had been added here.
@@ -88,14 +89,21 @@ impl Outgoing {
     }
 
     fn change(&mut self, mut change: TimerChange) {
+        let is_same = |earlier: &TimerChange| !earlier.is_unnamed && !change.is_unnamed && earlier.key == change.key;
+        let earlier = self.timers.iter().position(is_same).map(|position| self.timers.remove(position));
         // A cancel and a schedule of one timer mean "move it". Two schedules that differ are meant as two timers.
-        if let Some((due, event)) = &change.scheduled
-            && let Some(earlier) = self.timers.iter().find(|earlier| earlier.key == change.key)
-        {
+        if let (Some((due, event)), Some(earlier)) = (&change.scheduled, earlier) {
             let is_other = |(earlier_due, earlier): &(Due, Emit)| earlier_due != due || !earlier.is_same(event);
             change.is_second |= earlier.is_second || earlier.scheduled.as_ref().is_some_and(is_other);
         }
-        self.timers.retain(|earlier| earlier.key != change.key);
         self.timers.push(change);
+    }
+}
+
+impl TimerChange {
+    fn set(name: String, due: Due, event: Emit) -> Self {
+        let key = TimerKey { aggregate: event.aggregate(), event_type: event.event_type().to_owned(), name };
+        // The entity can have any version when the timer fires.
+        Self { key, scheduled: Some((due, event.sequence(None))), is_second: false, is_unnamed: false }
     }
 }

@@ -5,7 +5,7 @@
 //! | It finds | The event is | Its commit |
 //! |---|---|---|
 //! | the event's id in the row | open | *claims* it if it has effects: checks that the row still has the id, and puts the mark |
-//! | otherwise the mark, or its own stored call | claimed | is like any other, but sets the timer again only if that has a row |
+//! | otherwise the mark, or its own stored call | claimed | is like any other, but sets the timer again only if its row still has the id |
 //! | neither | cancelled | has only the inbox row, and checks that the id, the mark and the call are missing |
 //!
 //! The first claim and a cancel both need the row, so DynamoDB orders them. After a claim, every consumer finds the mark. After a
@@ -40,11 +40,19 @@ pub(crate) struct Claim {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Standing {
     Open,
-    /// The event is applied whatever happens to the timer. Without a row, the timer has been cancelled since.
-    Claimed {
-        has_row: bool,
-    },
+    /// The event is applied whatever happens to the timer.
+    Claimed(Series),
     Cancelled,
+}
+
+/// What has become of the timer since it fired a claimed event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Series {
+    /// The row still has the event's id.
+    Continues,
+    Cancelled,
+    /// Another commit has set the timer.
+    Replaced,
 }
 
 /// What a commit does with the timer of its own event.
@@ -53,18 +61,18 @@ pub(crate) enum OwnChange {
     None,
     Schedule,
     Cancel,
-    /// It would set the timer again, although that has been cancelled.
+    /// It would set the timer again, although that has been cancelled or replaced.
     LeftOut,
 }
 
 impl Claim {
-    /// Returns what `outgoing` does with this timer, and removes a scheduling that would undo a cancel.
+    /// Returns what `outgoing` does with this timer, and removes a scheduling that would undo a cancel or replace a newer timer.
     pub(super) fn own_change(&self, outgoing: &mut Outgoing) -> OwnChange {
         let key = self.timer.row_key();
         match outgoing.timers.iter().find(|change| change.key.item() == key) {
             None => OwnChange::None,
             Some(change) if change.scheduled.is_none() => OwnChange::Cancel,
-            Some(_) if self.standing == (Standing::Claimed { has_row: false }) => {
+            Some(_) if matches!(self.standing, Standing::Claimed(Series::Cancelled | Series::Replaced)) => {
                 outgoing.timers.retain(|change| change.key.item() != key);
                 OwnChange::LeftOut
             }
@@ -72,34 +80,31 @@ impl Claim {
         }
     }
 
-    /// Makes a commit with effects depend on the timer. `actions` has the commit's changes of timers. Returns the position of the
-    /// action with the condition on the timer's row, if the commit needs one.
-    pub(crate) fn protect(
-        &self,
-        actions: &mut Vec<TransactWriteItem>,
-        change: OwnChange,
-    ) -> Result<Option<usize>, Verdict> {
+    /// Makes a commit with effects depend on the timer. `actions` has the commit's changes of timers.
+    pub(crate) fn protect(&self, actions: &mut Vec<TransactWriteItem>, change: OwnChange) -> Result<(), Verdict> {
         let condition = match (self.standing, change) {
-            (Standing::Open, OwnChange::None) if !self.can_drop => return Ok(None),
-            (Standing::Open, _) => self.timer.row_has_id(),
-            (_, OwnChange::Schedule) => Condition::EXISTS,
-            (_, OwnChange::LeftOut) => Condition::IS_MISSING,
-            (_, OwnChange::None | OwnChange::Cancel) => return Ok(None),
+            (Standing::Open, OwnChange::None) if !self.can_drop => return Ok(()),
+            (Standing::Open, _) | (_, OwnChange::Schedule) => self.timer.row_has_id(),
+            (_, OwnChange::LeftOut) => self.timer.row_lacks_id(),
+            (_, OwnChange::None | OwnChange::Cancel) => return Ok(()),
         };
 
         // DynamoDB allows one action for each item, so a change of the row has the condition itself.
-        let key = self.timer.row_key();
-        let row = Address { table: &self.table, attributes: &key, is_key: true };
-        let is_own = |action| Address::of(action).is_some_and(|other| other.may_be_same(row));
-        let position = actions.iter().position(is_own).unwrap_or(actions.len());
-        match actions.get_mut(position) {
+        match self.position_of_row(actions).and_then(|position| actions.get_mut(position)) {
             Some(change) => condition.add_to(change),
-            None => actions.push(condition.check(&self.table, key).map_err(not_built)?),
+            None => actions.push(condition.check(&self.table, self.timer.row_key()).map_err(not_built)?),
         }
         if self.standing == Standing::Open {
             actions.push(self.timer.put_mark(&self.table).map_err(not_built)?);
         }
-        Ok(Some(position))
+        Ok(())
+    }
+
+    /// Returns the position of the action that checks or changes the timer's row.
+    pub(super) fn position_of_row(&self, actions: &[TransactWriteItem]) -> Option<usize> {
+        let key = self.timer.row_key();
+        let row = Address { table: &self.table, attributes: &key, is_key: true };
+        actions.iter().position(|action| Address::of(action).is_some_and(|other| other.may_be_same(row)))
     }
 
     /// Returns the checks of the commit that drops the event.

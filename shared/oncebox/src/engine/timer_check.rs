@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::claim::{Claim, Standing, not_built};
+use super::claim::{Claim, Series, Standing, not_built};
 use super::{Committer, Delivery, Verdict, id_reused};
 use crate::dynamodb::Item;
 use crate::inbox::{Receipt, TransactionFailure, whole_seconds};
@@ -27,7 +27,7 @@ impl Delivery<'_> {
     /// Notes that the event's call is stored, which has claimed the event.
     pub(crate) fn note_claimed(&self) {
         if let Some(claim) = lock(&self.notes.claim).as_mut().filter(|claim| claim.standing == Standing::Open) {
-            claim.standing = Standing::Claimed { has_row: true };
+            claim.standing = Standing::Claimed(Series::Continues);
         }
     }
 }
@@ -67,7 +67,8 @@ impl Committer {
         claim.standing = match row {
             Some(row) if claim.timer.is_in(&row) => Standing::Open,
             _ if claim.can_drop && !self.is_claimed(&claim).await? => Standing::Cancelled,
-            row => Standing::Claimed { has_row: row.is_some() },
+            Some(_) => Standing::Claimed(Series::Replaced),
+            None => Standing::Claimed(Series::Cancelled),
         };
         if claim.standing == Standing::Cancelled {
             return Ok(Some(claim));
@@ -76,7 +77,7 @@ impl Committer {
         Ok(None)
     }
 
-    /// A consumer of version 0.3 stores its call without a mark.
+    /// In format 9, a consumer has stored its call without a mark.
     async fn is_claimed(&self, claim: &Claim) -> Result<bool, Verdict> {
         if self.read_item(&claim.table, claim.timer.mark_key()).await?.is_some() {
             return Ok(true);

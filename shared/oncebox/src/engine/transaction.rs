@@ -4,13 +4,14 @@ use std::sync::atomic::Ordering;
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
 
+use super::claim::{OwnChange, Series, Standing};
 use super::fingerprint::Fingerprint;
 use super::{Attempt, Committer, Delivery, Verdict};
 use crate::dynamodb::WriteError;
 use crate::effect::Outgoing;
 use crate::event::{Cause, Emit};
 use crate::inbox::{InboxKey, Receipt};
-use crate::outbox::{Countdowns, Head, Row, continue_chain};
+use crate::outbox::{Added, Head, NotAdded, continue_chain};
 use crate::planner::{INBOX_ROW, NotCommitted, PendingCommit};
 use crate::store::check_size;
 use crate::sync::lock;
@@ -19,13 +20,11 @@ use crate::sync::lock;
 /// consumers whose events cause each other.
 const MAX_HOPS: u64 = 100;
 
-/// The events and timers of a transaction that need attention when it is sent and after its commit.
-#[derive(Default)]
+/// What needs attention when a transaction is sent, and after its commit.
 pub(super) struct OutboxRows {
-    rows: Vec<Row>,
-    countdowns: Countdowns,
-    /// The position of the action that checks the event's own timer, counted from the end, because checks of reads come before it.
-    timer_check: Option<usize>,
+    added: Added,
+    /// Whether it leaves out a `schedule` of the event's own timer, because another commit has set that.
+    leaves_newer_timer: bool,
 }
 
 impl Committer {
@@ -44,10 +43,13 @@ impl Committer {
         // The receipt has counted a scheduling that is left out here, because a redo's handler returns it too.
         let claim = delivery.claim().filter(|_| fingerprint.is_some() || !outgoing.is_empty());
         let claim = claim.map(|claim| (claim.own_change(&mut outgoing), claim));
-        let (mut rows, mut puts) = self.outbox_rows(outgoing, delivery)?;
+        let mut puts = Vec::new();
+        let mut rows =
+            OutboxRows { added: self.add_outgoing(outgoing, &mut puts, delivery)?, leaves_newer_timer: false };
         if let Some((change, claim)) = claim {
-            let position = claim.protect(&mut puts, change)?;
-            rows.timer_check = position.map(|position| puts.len() + usize::from(end_call.is_some()) - position);
+            claim.protect(&mut puts, change)?;
+            rows.leaves_newer_timer =
+                change == OwnChange::LeftOut && claim.standing == Standing::Claimed(Series::Replaced);
         }
 
         let mut actions = writes().map_err(Verdict::Permanent)?;
@@ -64,7 +66,7 @@ impl Committer {
     pub(super) async fn transact(
         &self,
         mut commit: Box<PendingCommit>,
-        OutboxRows { rows, countdowns, timer_check }: OutboxRows,
+        OutboxRows { added: Added { rows, countdowns }, leaves_newer_timer }: OutboxRows,
         delivery: &Delivery<'_>,
         explain: impl FnOnce(&WriteError) -> Attempt,
     ) -> Attempt {
@@ -76,6 +78,7 @@ impl Committer {
             let countdowns = countdowns.clone();
             commit.restart_timers = Some(Box::new(move |actions, now| countdowns.restart(actions, now)));
         }
+        let timer_check = delivery.claim().and_then(|claim| claim.position_of_row(commit.actions()));
 
         let stopwatch = delivery.trace.time_commit();
         let result = delivery.turn.commit(commit, delivery.deadline).await;
@@ -85,7 +88,6 @@ impl Committer {
             Err(NotCommitted::Outdated) => return Attempt::Outdated,
             Err(NotCommitted::Failed(error)) => {
                 delivery.notes.has_met_outage.fetch_or(!error.is_definite(), Ordering::Relaxed);
-                let timer_check = timer_check.and_then(|from_end| error.reasons().len().checked_sub(from_end));
                 // The timer outranks the handler's conditions, which its cancel can have made false.
                 if timer_check.is_some_and(|at| error.condition_failed(at)) && !error.condition_failed(INBOX_ROW) {
                     return Box::pin(self.check_timer(delivery)).await.map_or_else(Attempt::Done, |()| Attempt::Rerun);
@@ -96,21 +98,27 @@ impl Committer {
 
         crate::fault::point("consumer-after-commit");
         lock(delivery.emitted).extend(rows);
+        if leaves_newer_timer {
+            tracing::warn!(
+                "the handler's schedule of its own timer was left out, because another commit has set that timer"
+            );
+        }
         if !countdowns.is_empty() {
             Box::pin(countdowns.postpone_if_late(&self.database, delivery.deadline)).await;
         }
         Attempt::Done(Verdict::Applied)
     }
 
-    /// Returns the new outbox rows and the actions for events and timers, or the verdict if that is impossible. A mistake in
-    /// the deployment is retried, because it would fail every event until it is corrected.
-    fn outbox_rows(
+    /// Appends the actions for events and timers, or returns the verdict if that is impossible. A mistake in the deployment is
+    /// retried, because it would fail every event until it is corrected.
+    fn add_outgoing(
         &self,
-        outgoing: Outgoing,
+        mut outgoing: Outgoing,
+        actions: &mut Vec<TransactWriteItem>,
         delivery: &Delivery<'_>,
-    ) -> Result<(OutboxRows, Vec<TransactWriteItem>), Verdict> {
+    ) -> Result<Added, Verdict> {
         if outgoing.is_empty() {
-            return Ok((OutboxRows::default(), Vec::new()));
+            return Ok(Added::default());
         }
         let cause = Cause {
             traceparent: Some(delivery.trace.context.to_string()),
@@ -138,32 +146,18 @@ impl Committer {
             };
             return Err(Verdict::Transient(problem.to_owned()));
         };
-        let add = |event: Emit| match outbox.missing_route(&event) {
-            Some(problem) => Err(Verdict::Transient(problem)),
-            None => {
-                outbox.add_event(event.inherit(&cause, &delivery.event.extensions, hops)).map_err(Verdict::Permanent)
-            }
-        };
-        let (mut rows, mut actions): (Vec<_>, Vec<_>) =
-            outgoing.events.into_iter().map(add).collect::<Result<_, _>>()?;
-
-        if let Some(problem) = outbox.heads().missing_for(&rows) {
-            return Err(Verdict::Transient(problem));
-        }
-
-        let mut countdowns = Countdowns::default();
-        for mut timer in outgoing.timers {
-            if let Some(problem) = outbox.missing_for_timer(&timer) {
-                return Err(Verdict::Transient(problem));
-            }
+        let inherit = |event: Emit| event.inherit(&cause, &delivery.event.extensions, hops);
+        outgoing.events = outgoing.events.into_iter().map(inherit).collect();
+        for timer in &mut outgoing.timers {
             if let Some((due, event)) = timer.scheduled.take() {
                 let event = continue_chain(event, due, delivery.event, &cause, outbox.database.now());
                 check_hops(event.hops)?;
                 timer.scheduled = Some((due, event));
             }
-            rows.extend(outbox.change_timer(timer, &mut actions, &mut countdowns).map_err(Verdict::Permanent)?);
         }
-        outbox.heads().add(&rows, &mut actions, outbox.database.now()).map_err(Verdict::Permanent)?;
-        Ok((OutboxRows { rows, countdowns, timer_check: None }, actions))
+        outbox.add(outgoing, actions).map_err(|refusal| match refusal {
+            NotAdded::Misconfigured(problem) => Verdict::Transient(problem),
+            NotAdded::Invalid(problem) => Verdict::Permanent(problem),
+        })
     }
 }

@@ -92,7 +92,7 @@ impl Env {
     /// |---|---|
     /// | `INBOX_TABLE`, `QUARANTINE_TABLE` | Required. |
     /// | `OUTBOX_TABLE`, `ROUTES` | Let handlers emit events. Their source is `EVENT_SOURCE`, or else `name`. |
-    /// | `TIMERS_TABLE` | Drops the events of cancelled timers. With the outbox, it lets handlers schedule and cancel timers. |
+    /// | `TIMERS_TABLE` | Drops the events of cancelled timers. With the outbox and `OUTBOX_FORMAT=10`, it lets handlers set and cancel timers. |
     /// | `PENDING_CALLS_TABLE` | Lets handlers return calls. |
     /// | `CONSUMER_NAME` | If it is set, it must be `name`. |
     /// | `MAX_RECEIVE_COUNT` | If it is set, it must fit the retry window. |
@@ -135,7 +135,9 @@ impl Env {
     #[cfg(feature = "relay")]
     #[must_use]
     pub fn sweeper(&self) -> Sweeper {
-        self.read(relay::Config::read).sweeper(self.database(), self.publisher())
+        let config = self.read(relay::Config::read);
+        self.report_format(config.missing_format());
+        config.sweeper(self.database(), self.publisher())
     }
 
     /// Returns the table that `setting` names, with its partition key and its optional sort key.
@@ -226,6 +228,7 @@ impl Env {
     /// Returns the outbox, whose events have `default_source` unless `EVENT_SOURCE` is set.
     pub(super) fn outbox_of(&self, default_source: Option<&str>) -> Outbox {
         let config = self.read(|settings| outbox::Config::read_with_source(settings, default_source));
+        self.report_format(config.missing_format());
         #[cfg(feature = "relay")]
         return config.outbox_with_publisher(self.database(), || self.publisher());
         #[cfg(not(feature = "relay"))]
@@ -264,6 +267,10 @@ impl Env {
 
     pub(super) fn report(&self, name: &str, problem: impl Display) {
         self.mistakes().report(name, problem);
+    }
+
+    fn report_format(&self, problem: Option<String>) {
+        problem.into_iter().for_each(|problem| self.report("OUTBOX_FORMAT", problem));
     }
 
     pub(super) fn mistakes(&self) -> RefMut<'_, Reader> {

@@ -14,7 +14,7 @@ pub struct Config {
     pub source: String,
     /// `ROUTES`, as for the relay, so that an event that it could not publish fails the commit.
     pub routes: Routes,
-    /// `OUTBOX_FORMAT`, default 9: what the function may store.
+    /// `OUTBOX_FORMAT`, which must be 10 for timers and FIFO destinations.
     pub format: Format,
     /// `PUBLISH_DIRECTLY`, default `off`: whether the producer publishes its events itself, right after the commit.
     pub publish_directly: bool,
@@ -59,6 +59,14 @@ impl Config {
             );
         }
         config
+    }
+
+    /// Returns what is wrong with `OUTBOX_FORMAT`, if these settings need it.
+    #[cfg(all(feature = "aws", any(feature = "consumer", feature = "relay")))]
+    pub(crate) fn missing_format(&self) -> Option<String> {
+        let timers = self.timers.as_ref().map(|_| "has an outbox and TIMERS_TABLE");
+        let fifo = self.routes.all().any(Destination::is_fifo).then_some("has a FIFO destination in ROUTES");
+        self.format.missing_for(timers.or(fifo)?)
     }
 
     /// Returns the outbox.

@@ -36,7 +36,7 @@ pub(crate) const MARK_PREFIX: &str = "#claim#";
 /// The value of the extension `firedtimer`, as JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct FiredTimer {
-    /// The id of the event. Handlers of version 0.3 copy the extension to the events that they emit.
+    /// The id of the event. In format 9, handlers have copied the extension to the events that they emitted.
     id: String,
     table: Place,
     /// `pk` and `sk` of the row.
@@ -46,13 +46,13 @@ pub(crate) struct FiredTimer {
 }
 
 impl FiredTimer {
-    /// Adds the extension to the event of the timer with this `key`, or returns why a destination or the outbox would reject the
-    /// event with it.
+    /// Adds the extension to the event of the timer with this `key`, or returns why the outbox or a destination in `routes` would
+    /// reject the event with it.
     pub(crate) fn announce(
         event: &Row,
         key: &Item,
         table: Place,
-        routes: &Routes,
+        routes: Option<&Routes>,
         now: Timestamp,
     ) -> Result<(Row, Self), String> {
         let mut envelope = Envelope::parse(&event.body).map_err(|error| error.to_string())?;
@@ -62,7 +62,7 @@ impl FiredTimer {
 
         envelope.extensions.insert(FIRED_TIMER, serde_json::to_string(&timer).map_err(|error| error.to_string())?);
         let event = Row { body: envelope.to_json().map_err(|error| error.to_string())?, ..event.clone() };
-        routes.check(&event)?;
+        routes.map_or(Ok(()), |routes| routes.check(&event))?;
         // The row also needs room for the flag that a head gives it.
         let mut flagged = event.put("outbox")?;
         if let Some(put) = &mut flagged.put {
@@ -138,7 +138,6 @@ impl FiredTimer {
 pub(crate) struct Condition(&'static str, Option<String>);
 
 impl Condition {
-    pub(crate) const EXISTS: Self = Self("attribute_exists(pk)", None);
     pub(crate) const IS_MISSING: Self = Self("attribute_not_exists(pk)", None);
 
     /// Returns the action that checks an item.

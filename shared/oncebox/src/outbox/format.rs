@@ -4,31 +4,45 @@ use std::str::FromStr;
 
 use crate::config::Reader;
 
-/// What a function may store in the outbox and in the timers table (`OUTBOX_FORMAT`).
+/// The stored format that a function's stack is ready for (`OUTBOX_FORMAT`).
 ///
-/// Format 10 needs a filter on the outbox's stream and permissions of the consumers, which only the templates of oncebox 0.4 have.
-/// These templates therefore set it, and a function without the variable keeps to format 9.
+/// Timers and FIFO destinations need format 10. It says that the consumers have their permissions on the timers table, and that the
+/// relay's filter passes heads. The templates provide both, and set the variable.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Format {
-    /// `9`: a FIFO destination can get the events of overlapping commits in either order, and a timer that has fired can no longer
-    /// be cancelled.
+    /// `9`, or not set: the function can use neither timers nor FIFO destinations.
     #[default]
     V9,
-    /// `10`: a FIFO destination gets the events of an aggregate in the order of their commits, and a timer can be cancelled until a
-    /// consumer has applied its event.
+    /// `10`: it can use both.
     V10,
 }
 
 /// A value of `OUTBOX_FORMAT` that this version does not know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("use 10, or 9 until the stack has the templates of oncebox 0.4")]
+#[error("use 10")]
 #[non_exhaustive]
 pub struct UnknownFormat;
 
 impl Format {
     pub(crate) fn read(reader: &mut Reader) -> Self {
         reader.parse_or("OUTBOX_FORMAT", Self::default())
+    }
+
+    /// Returns what to deploy first, unless the stack is ready for a function that does `what`.
+    pub(crate) fn missing_for(self, what: &str) -> Option<String> {
+        (self < Self::V10).then(|| {
+            format!(
+                "must be 10, because the function {what}; first deploy the relay's filter for heads and the consumers' \
+                 permissions for timers, as the steps of 0.4.0 in CHANGELOG.md say, and then set it"
+            )
+        })
+    }
+
+    /// Returns the error of a commit or a run that does `what`, unless the stack is ready for that.
+    pub(crate) fn refusal(self, what: &str) -> Option<String> {
+        let problem = self.missing_for(what)?;
+        Some(format!("OUTBOX_FORMAT {problem}, and pass it to the method `format` in a main of your own"))
     }
 }
 
@@ -57,6 +71,6 @@ mod tests {
     #[test]
     fn only_the_variable_turns_on_format_10() {
         assert_eq!([read(""), read("9"), read("10")], [Ok(Format::V9), Ok(Format::V9), Ok(Format::V10)]);
-        assert!(read("on").unwrap_err().contains("OUTBOX_FORMAT is invalid: use 10, or 9"));
+        assert!(read("on").unwrap_err().contains("OUTBOX_FORMAT is invalid: use 10"));
     }
 }

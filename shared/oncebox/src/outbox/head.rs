@@ -9,15 +9,15 @@
 //! DynamoDB lets one transaction at a time write the head, so its stream records have the order of the commits. Only these records
 //! matter. Nobody reads the item, and anybody can delete it at any time.
 //!
-//! A head looks like a published row, so that the relay and the sweeper of oncebox 0.3 leave it alone.
+//! A head looks like a published row, so that a relay or sweeper that knows only format 9 leaves it alone.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use aws_sdk_dynamodb::types::{Put, TransactWriteItem};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{Format, Routes, Row, names};
+use super::{Routes, Row, names};
 use crate::dynamodb::Item;
 use crate::store::attributes::{Attributes, number, string, strings};
 use crate::store::{Address, ItemId};
@@ -53,13 +53,12 @@ pub(crate) struct Heads<'a> {
     /// The outbox table.
     pub(crate) table: &'a str,
     pub(crate) routes: &'a Routes,
-    pub(crate) format: Format,
 }
 
 impl Heads<'_> {
     /// Returns whether a transaction that adds this row also puts a head.
     pub(crate) fn lists(self, row: &Row) -> bool {
-        self.format >= Format::V10 && self.routes.has_fifo(&row.route, &row.event_type)
+        self.routes.has_fifo(&row.route, &row.event_type)
     }
 
     /// Appends the heads of `rows` to `actions`, and flags the puts of those rows, which are among the actions.
@@ -88,24 +87,6 @@ impl Heads<'_> {
             actions.push(TransactWriteItem::builder().put(put.map_err(|error| error.to_string())?).build());
         }
         Ok(())
-    }
-
-    /// Returns why the events of one transaction cannot be committed, if they need an order that only a head can give them.
-    pub(crate) fn missing_for(self, events: &[Row]) -> Option<String> {
-        if self.format >= Format::V10 {
-            return None;
-        }
-        let mut groups = HashSet::new();
-        let second = events.iter().find(|row| {
-            let mut fifo = self.routes.destinations_of(row).iter().filter(|destination| destination.is_fifo());
-            fifo.any(|destination| !groups.insert((destination.address(), &row.aggregate)))
-        })?;
-        Some(format!(
-            "one transaction emits {} after another event of the same aggregate, and their FIFO destination gets them in \
-             that order only with OUTBOX_FORMAT=10; deploy the templates of oncebox 0.4, which set this variable, or emit \
-             the events in separate commits",
-            second.event_type
-        ))
     }
 
     /// Returns the head that an action puts, if it does.

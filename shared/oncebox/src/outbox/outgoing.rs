@@ -1,25 +1,65 @@
-//! Turns the change of a timer into actions of the caller's transaction.
+//! Turns the events and timers of a producer or a handler into actions of its transaction.
 
 use aws_sdk_dynamodb::types::{Delete, Put, TransactWriteItem};
 
 use super::fired::{FiredTimer, MARK_PREFIX};
-use super::{Countdowns, Format, Outbox, Row, names};
-use crate::effect::TimerChange;
+use super::{Countdowns, Outbox, Row, names};
+use crate::effect::{Outgoing, TimerChange};
+use crate::event::Emit;
 use crate::event::extensions::TIMER_SET_AT;
 use crate::mistakes::Mistake;
 use crate::store::attributes::Attributes;
 use crate::store::place::Place;
 use crate::store::{Address, ItemId, check_size};
 
-const NO_TABLE: &str = "a timer needs the timers table; set TIMERS_TABLE, or call Outbox::timers";
+/// What needs attention when a transaction with events and timers is sent, and after its commit.
+#[derive(Default)]
+pub(crate) struct Added {
+    /// The rows of the emitted events, and then those of the timers that are due already.
+    pub(crate) rows: Vec<Row>,
+    pub(crate) countdowns: Countdowns,
+}
+
+/// Why an event or a timer cannot be committed, without payload.
+pub(crate) enum NotAdded {
+    /// The deployment lacks something.
+    Misconfigured(String),
+    Invalid(String),
+}
 
 impl Outbox {
-    /// Returns why this deployment cannot commit the change, if it lacks the table or a route.
-    pub(crate) fn missing_for_timer(&self, change: &TimerChange) -> Option<String> {
-        match &self.timers {
-            Some(_) => self.missing_route(&change.scheduled.as_ref()?.1),
-            None => Some(NO_TABLE.to_owned()),
+    /// Appends the actions of the events, those of the timers, and the heads.
+    pub(crate) fn add(&self, outgoing: Outgoing, actions: &mut Vec<TransactWriteItem>) -> Result<Added, NotAdded> {
+        use NotAdded::{Invalid, Misconfigured};
+
+        let mut added = Added::default();
+        for event in outgoing.events {
+            self.check_deployment(&event)?;
+            let (row, put) = self.add_event(event).map_err(Invalid)?;
+            added.rows.push(row);
+            actions.push(put);
         }
+        for change in outgoing.timers {
+            let no_table = "a timer needs the timers table; set TIMERS_TABLE, or call Outbox::timers";
+            let table = self.timers.as_deref().ok_or_else(|| Misconfigured(no_table.to_owned()))?;
+            if let Some(problem) = self.format.refusal("changes a timer") {
+                return Err(Misconfigured(problem));
+            }
+            change.scheduled.iter().try_for_each(|(_, event)| self.check_deployment(event))?;
+            added.rows.extend(self.change_timer(change, table, actions, &mut added.countdowns).map_err(Invalid)?);
+        }
+        self.heads().add(&added.rows, actions, self.database.now()).map_err(Invalid)?;
+        Ok(added)
+    }
+
+    /// Checks that this deployment can publish the event, and in order if it has a FIFO destination.
+    fn check_deployment(&self, event: &Emit) -> Result<(), NotAdded> {
+        let (route, event_type) = (event.route_name(), event.event_type());
+        let problem = match self.routes.has_fifo(route, event_type) {
+            true => self.format.refusal("emits an event for a FIFO destination"),
+            false => self.routes.missing(route, event_type),
+        };
+        problem.map_or(Ok(()), |problem| Err(NotAdded::Misconfigured(problem)))
     }
 
     /// Returns the timer that an action sets or cancels, if it does.
@@ -31,13 +71,16 @@ impl Outbox {
 
     /// Adds the actions of the change, and returns the outbox row of an event that is due already. The error says what is
     /// wrong, without payload.
-    pub(crate) fn change_timer(
+    fn change_timer(
         &self,
-        TimerChange { key, scheduled, is_second }: TimerChange,
+        TimerChange { mut key, mut scheduled, is_second, is_unnamed }: TimerChange,
+        table: &str,
         actions: &mut Vec<TransactWriteItem>,
         countdowns: &mut Countdowns,
     ) -> Result<Option<Row>, String> {
-        let table = self.timers.as_deref().ok_or(NO_TABLE)?;
+        if is_unnamed && let Some((_, event)) = &mut scheduled {
+            key.name.clone_from(event.id.get_or_insert_with(|| self.database.new_id().to_string()));
+        }
         let invalid = |problem: String| format!("a timer of {} {problem}", key.event_type);
         key.check().map_err(invalid)?;
         if is_second {
@@ -46,23 +89,16 @@ impl Outbox {
                 key.event_type
             ));
         }
-        let delete = || {
-            let delete = Delete::builder().table_name(table).set_key(Some(key.item())).build();
-            delete.map(|delete| TransactWriteItem::builder().delete(delete).build()).map_err(|error| error.to_string())
-        };
         let Some((due, mut event)) = scheduled else {
-            actions.push(delete()?);
+            let delete = Delete::builder().table_name(table).set_key(Some(key.item())).build();
+            actions.push(TransactWriteItem::builder().delete(delete.map_err(|error| error.to_string())?).build());
             return Ok(None);
         };
-        let now = self.database.now();
+        let (now, routes) = (self.database.now(), Some(&*self.routes));
         let mut fire = |row: Row| {
-            let (row, change) = if self.format >= Format::V10 {
-                let (row, fired) = FiredTimer::announce(&row, &key.item(), Place::of(table), &self.routes, now)?;
-                (row, fired.put(&key.event_type, table, now).map_err(|error| error.to_string())?)
-            } else {
-                (row, delete()?)
-            };
-            actions.extend([change, row.put(&self.table)?]);
+            let (row, fired) = FiredTimer::announce(&row, &key.item(), Place::of(table), routes, now)?;
+            let fired = fired.put(&key.event_type, table, now).map_err(|error| error.to_string())?;
+            actions.extend([fired, row.put(&self.table)?]);
             Ok(Some(row))
         };
         let Some(time) = due.time(now).map_err(invalid)? else { return fire(self.add_event(event)?.0) };
@@ -76,10 +112,8 @@ impl Outbox {
         let row = Row { created_at: now.as_millisecond(), ..self.checked_row(event, event_id.clone(), time)? };
         // With a long key, the outbox row is the larger of the two.
         check_size(&[row.put(&self.table)?])?;
-        if self.format >= Format::V10 {
-            // The event needs room for the extension that it gets when it fires.
-            FiredTimer::announce(&row, &key.item(), Place::longest(table), &self.routes, time)?;
-        }
+        // The event needs room for the extension that it gets when it fires.
+        FiredTimer::announce(&row, &key.item(), Place::longest(table), routes, time)?;
         let due_at = time.as_millisecond() + i64::from(time.subsec_nanosecond() % 1_000_000 > 0);
         let put = Put::builder().table_name(table).set_item(Some(key.row(&row, &event_id, due_at))).build();
         let put = put.map_err(|error| error.to_string())?;

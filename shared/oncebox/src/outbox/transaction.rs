@@ -88,14 +88,23 @@ impl Transaction {
         self
     }
 
-    /// Sets a timer that emits `event` when it is [due](Due), or with this commit if that time has passed. The outbox needs a
+    /// Emits `event` when it is [due](Due), or with this commit if that time has passed. The outbox needs a
     /// [timers table](super::Outbox::timers).
     ///
-    /// The event's aggregate, its type and `name` identify the timer. Scheduling the same timer again replaces its time and
-    /// its event, like a [cancel](Self::cancel) even after it has fired. A transaction that gives one timer two times or two
-    /// events is blocked. Of a schedule and a cancel, the last one counts.
+    /// Each call adds a timer, so like [`emit`](Self::emit), it is not [safe to repeat](Self::safe_to_repeat). The timer's name is the
+    /// id of its event, so only an operator can move or cancel it. A timer that repeats needs [`schedule`](Self::schedule).
     ///
     /// The event's `time` is the due time. It has no `sequence`, which would be outdated by then.
+    pub fn emit_at(mut self, due: impl Into<Due>, event: impl Into<Emit>) -> Self {
+        self.outgoing.emit_at(due.into(), event.into());
+        self
+    }
+
+    /// Sets a timer that you can move and [cancel](Self::cancel). It fires like that of [`emit_at`](Self::emit_at).
+    ///
+    /// The event's aggregate, its type and `name` identify the timer. **Setting it again drops its earlier event**, even one that has
+    /// fired and waits in a queue. A transaction that gives one timer two times or two events is blocked. Of a schedule and a
+    /// cancel, the last one counts.
     pub fn schedule(mut self, name: impl Into<String>, due: impl Into<Due>, event: impl Into<Emit>) -> Self {
         self.outgoing.schedule(name.into(), due.into(), event.into());
         self

@@ -101,6 +101,10 @@ impl PendingCommit {
         }
     }
 
+    pub(crate) fn actions(&self) -> &[TransactWriteItem] {
+        &self.actions
+    }
+
     fn with(actions: Vec<TransactWriteItem>, intents: Vec<Intent>) -> Self {
         let lanes = intents.iter().filter_map(|intent| intent.item.as_ref()).map(Lane::of).collect();
         Self { actions, intents, lanes, max_group: 1, ..Self::default() }

@@ -25,7 +25,7 @@ pub struct Config {
     pub sweep_after: Duration,
     /// `AWS_REGION`, which Lambda sets. The sweeper leaves rows of other Regions to the sweepers there.
     pub region: Option<String>,
-    /// `OUTBOX_FORMAT`, default 9: what the function that fires timers may store. Relay and sweeper read every format.
+    /// `OUTBOX_FORMAT`, which must be 10 for the function that fires timers. Relay and sweeper read every format.
     pub format: Format,
     /// `TIMERS_TABLE` if `SWEEP` is `timers`, and `TIMERS_LOOK_AHEAD_SECONDS`.
     timers: Option<(String, Duration)>,
@@ -49,6 +49,12 @@ impl Config {
             format: Format::read(reader),
             timers,
         }
+    }
+
+    /// Returns what is wrong with `OUTBOX_FORMAT`, if the sweeper needs it.
+    #[cfg(feature = "aws")]
+    pub(crate) fn missing_format(&self) -> Option<String> {
+        self.timers.as_ref().and_then(|_| self.format.missing_for("fires timers"))
     }
 
     /// Returns the relay.

@@ -6,7 +6,7 @@
 //!
 //! One transaction turns the row into a [fired row](crate::outbox::fired), if it still has the same scheduling, and adds the event to
 //! the outbox. Of overlapping runs and repeated requests, only the first therefore has an effect. A timer that fails stays for the
-//! next run. In format 9, the transaction deletes the row instead.
+//! next run.
 //!
 //! A row that can never be fired moves to a shard of its own, which every run reads beside the others.
 
@@ -24,7 +24,7 @@ use super::sweep::{Settings, Swept};
 use crate::dynamodb::{Database, Item, StoreError, WriteError};
 use crate::outbox::fired::FiredTimer;
 use crate::outbox::timer::{DAMAGED_SHARD, Scheduling, due_at, key_of, names, not_built};
-use crate::outbox::{Format, Heads, Row, names::PK};
+use crate::outbox::{Heads, Row, names::PK};
 use crate::store::attributes::{Attributes, UpdateExpression, number, string};
 use crate::store::place::Place;
 use crate::store::{check_size, item_bytes};
@@ -78,6 +78,9 @@ pub(super) async fn run(
     look_ahead: Duration,
     deadline: Deadline,
 ) -> Result<Swept, StoreError> {
+    if let Some(problem) = settings.format.refusal("fires timers") {
+        return Err(StoreError::new("Query", table, "request", problem));
+    }
     let database = &settings.table.database;
     let now = database.now();
     let reserve = TIMER_TIMEOUT.min(deadline.remaining(now) / 4);
@@ -119,8 +122,9 @@ impl Firing<'_> {
         });
         let entries = pages.try_flatten().try_take_while(|entry| std::future::ready(Ok(self.has_time_for(entry))));
         // After a failed read, the timers that were read before it still fire.
-        let results = entries.map_ok(|entry| self.fire_entry(entry)).map(|firing| async {
-            firing?.await;
+        // Without the box, the compiler cannot prove that the future is `Send`.
+        let results = entries.boxed().map(|entry| async {
+            self.fire_entry(entry?).await;
             Ok(())
         });
         results.buffer_unordered(CONCURRENT_TIMERS).fold(Ok(()), |all, one| std::future::ready(all.and(one))).await
@@ -174,8 +178,8 @@ impl Firing<'_> {
         if event.is_of_other_region(self.settings.region.as_deref()) {
             return Fate::OtherRegion;
         }
-        let Settings { table, routes, format, .. } = self.settings;
-        let heads = Heads { table: &table.name, routes, format: *format };
+        let Settings { table, routes, .. } = self.settings;
+        let heads = Heads { table: &table.name, routes };
         let _turn = if heads.lists(&event) { Some(self.take_turn(&event.aggregate).await) } else { None };
         let sent = async {
             let (event, end) = self.end_waiting(event, row)?;
@@ -213,15 +217,20 @@ impl Firing<'_> {
 
     /// Returns the event as it is published, and the action that takes its timer out of the index.
     fn end_waiting(&self, event: Row, row: &Item) -> Result<(Row, TransactWriteItem), WriteError> {
-        let now = self.database.now();
-        // A timer that was set in format 9 can lack the room for the extension. It then fires as in that format.
-        if self.settings.format >= Format::V10
-            && let Ok((event, fired)) =
-                FiredTimer::announce(&event, row, Place::of(self.table), &self.settings.routes, now)
-        {
-            return Ok((event, fired.update(row, self.table, now)?));
+        let (now, routes) = (self.database.now(), &self.settings.routes);
+        // Only the function that has set the timer must know the limits of its destinations.
+        let routes = (!routes.destinations_of(&event).is_empty()).then_some(&**routes);
+        match FiredTimer::announce(&event, row, Place::of(self.table), routes, now) {
+            Ok((event, fired)) => Ok((event, fired.update(row, self.table, now)?)),
+            // A timer that was set in format 9 can lack the room for the extension.
+            Err(_) => {
+                tracing::warn!(
+                    event_id = row.string(names::EVENT_ID).as_deref(),
+                    "a timer fires without the extension firedtimer, which its event cannot take, so a cancel no longer drops that event"
+                );
+                Ok((event, Scheduling::of(row).delete(self.table)?))
+            }
         }
-        Ok((event, Scheduling::of(row).delete(self.table)?))
     }
 
     /// Returns the outbox row of a timer, which is new now, or what the timer's row lacks.

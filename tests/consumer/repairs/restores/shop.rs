@@ -11,7 +11,7 @@ use oncebox::effect::{Change, Effects, Insert, OnConditionFailed, Reads, Upsert}
 use oncebox::event::Message;
 use oncebox::http::{HttpCall, OnUnknown, Provider, Request};
 use oncebox::inbox::InboxTable;
-use oncebox::outbox::Outbox;
+use oncebox::outbox::{Format, Outbox};
 use oncebox::restore::{self, Answer, Consumers, Decision, Lost, Restore, Wait};
 use oncebox::time::Deadline;
 use oncebox_testing::{MemoryStore, ScriptedStore, SqsBatch, database, item, number, text};
@@ -192,7 +192,7 @@ impl Shop {
         let builder = Consumer::new(name, self.database.clone())
             .inbox_in(self.inbox.clone())
             .quarantine("quarantine")
-            .outbox(Outbox::new(self.database.clone(), "outbox", "/shop").timers("timers"))
+            .outbox(Outbox::new(self.database.clone(), "outbox", "/shop").timers("timers").format(Format::V10))
             .http(provider)
             .on_type("Book", book)
             .on_type("Join", join)

@@ -173,11 +173,10 @@ impl Hook for Gate {
         Box::pin(async move {
             self.wait(Vec::new(), format!("reads {:?} of {table}", key["pk"])).await;
             let unapplied = self.requests.as_ref().and_then(|requests| requests.lock().unapplied.clone());
-            let found = match unapplied {
-                Some(((held, held_key), old)) if held == table && held_key == key => old,
-                _ => self.store.get(table, key.clone()).await?,
-            };
-            Ok(self.flaw.into_iter().fold(found, |found, flaw| flaw.misread(table, &key, found)))
+            match unapplied {
+                Some(((held, held_key), old)) if held == table && held_key == key => Ok(old),
+                _ => self.store.get(table, key).await,
+            }
         })
     }
 }

@@ -69,17 +69,14 @@ impl Scenario {
             Some(Mutant::UncheckedDrop) => Some(Flaw::UncheckedDrop),
             Some(Mutant::NoMark) => Some(Flaw::NoMark),
             Some(Mutant::BlindRepeat) => Some(Flaw::BlindRepeat),
+            Some(Mutant::ReplacesNewer) => Some(Flaw::ReplacesNewer),
             Some(Mutant::FiredRowWaits) => Some(Flaw::FiredRowWaits),
             _ => None,
         };
         let commands = [Command::Cancel, Command::Set, Command::SetDue].map(Some);
         let of_output = |output| commands.map(|command| Self { output, command, flaw });
-        let overlapping_runs = Self { output: Output::Effects, command: None, flaw };
-        [Output::Effects, Output::Change, Output::Call]
-            .into_iter()
-            .flat_map(of_output)
-            .chain([overlapping_runs])
-            .collect()
+        let others = [None, Some(Command::EmitAt)].map(|command| Self { output: Output::Effects, command, flaw });
+        [Output::Effects, Output::Change, Output::Call].into_iter().flat_map(of_output).chain(others).collect()
     }
 }
 
@@ -89,6 +86,7 @@ impl Display for Scenario {
             Some(Command::Cancel) => "a cancel",
             Some(Command::Set) => "a move",
             Some(Command::SetDue) => "a move into the past",
+            Some(Command::EmitAt) => "a timer without a name",
             None => "a second run",
         };
         write!(f, "two consumers of a tick, {:?} that sets it again, beside {rival}", self.output)

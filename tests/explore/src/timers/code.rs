@@ -12,7 +12,7 @@ use oncebox::dynamodb::{Database, Table};
 use oncebox::effect::{Change, Effects, OnConditionFailed};
 use oncebox::event::{Event, Message};
 use oncebox::operations::Timers;
-use oncebox::outbox::{CommitError, Outbox, Routes, Transaction};
+use oncebox::outbox::{CommitError, Format, Outbox, Routes, Transaction};
 use oncebox::relay::Sweeper;
 use oncebox::time::Deadline;
 use oncebox_testing::{MemoryPublisher, MemoryStore, SqsBatch, item, text};
@@ -63,7 +63,7 @@ pub(super) async fn work(scenario: &Scenario, task: Task, database: Database, st
         Task::Run => {
             let sweeper = Sweeper::new(database, Arc::new(MemoryPublisher::default()), OUTBOX, Routes::default());
             // After an error, the next run tries again.
-            let _ = sweeper.fire_timers(TIMERS).format(scenario.format()).sweep(deadline).await;
+            let _ = sweeper.fire_timers(TIMERS).format(Format::V10).sweep(deadline).await;
             None
         }
         Task::FireNow(_) | Task::Cancel(_) => {
@@ -91,7 +91,7 @@ async fn send(scenario: &Scenario, command: usize, cancels: bool, database: Data
             }
         };
     }
-    let outbox = Outbox::new(database.clone(), OUTBOX, SOURCE).timers(TIMERS).format(scenario.format());
+    let outbox = Outbox::new(database.clone(), OUTBOX, SOURCE).timers(TIMERS).format(Format::V10);
     let builder = Consumer::with_state(CONSUMER, database.clone(), ()).inbox(INBOX).quarantine(QUARANTINE);
     let builder = builder.outbox(outbox.clone());
     let builder = match scenario.senders[command] {
@@ -124,8 +124,7 @@ async fn renew(scenario: &Scenario, command: usize, database: Database, store: &
         returns(recorded.schedule(NAME, event.occurred_at().unwrap() + period, next))
     };
     let builder = Consumer::with_state(CONSUMER, database.clone(), ()).inbox(INBOX).quarantine(QUARANTINE);
-    let builder =
-        builder.outbox(Outbox::new(database.clone(), OUTBOX, SOURCE).timers(TIMERS).format(scenario.format()));
+    let builder = builder.outbox(Outbox::new(database.clone(), OUTBOX, SOURCE).timers(TIMERS).format(Format::V10));
     let previous = store.item(EFFECTS, [&format!("tick {}", command - 1)]).unwrap();
     deliver(&builder.on(tick).build().unwrap(), string(&previous, "body").unwrap(), database.now()).await
 }

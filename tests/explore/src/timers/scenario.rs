@@ -1,7 +1,5 @@
 //! Who changes the timer, when it is due, and how wrong the clocks are. Times are milliseconds since the start.
 
-use oncebox::outbox::Format;
-
 use crate::mutants::Mutant;
 
 const SECOND: i64 = 1000;
@@ -51,11 +49,6 @@ impl Scenario {
             new([Change; 3], 20 * SECOND),
             Self { clock_error: SECOND, ..new([Producer, Renewal, Renewal], 20 * SECOND) },
         ]
-    }
-
-    /// A stack that is rolled back has no `OUTBOX_FORMAT`.
-    pub(super) fn format(&self) -> Format {
-        if self.has_rollback { Format::V9 } else { Format::V10 }
     }
 
     pub(super) fn renews(&self) -> bool {

@@ -47,6 +47,8 @@ pub(crate) enum Command {
     /// The timer fires with the commit.
     SetDue,
     Cancel,
+    /// It adds a tick without a name, which changes no other timer.
+    EmitAt,
 }
 
 /// What the handler of `renews` returns.
@@ -77,6 +79,8 @@ pub(crate) enum Flaw {
     NoMark,
     /// A handler sets its timer again even if that has no row.
     BlindRepeat,
+    /// A handler sets its timer again even if another commit has set it.
+    ReplacesNewer,
     /// A fired row keeps the attributes by which a run recognises a waiting one.
     FiredRowWaits,
 }
@@ -134,6 +138,10 @@ pub(crate) async fn route(database: Database, command: Command, tick: Tick) {
         Command::Set => Transaction::new().update(tick.log("sets")).schedule(NAME, PERIOD, tick),
         Command::SetDue => Transaction::new().update(tick.log("sets")).schedule(NAME, Duration::ZERO, tick),
         Command::Cancel => Transaction::new().update(tick.log("cancels")).cancel::<Tick>(&tick.timer, NAME),
+        Command::EmitAt => {
+            let last = Tick { number: tick.number + RENEWALS, ..tick };
+            Transaction::new().update(last.log("emits")).emit_at(PERIOD, last)
+        }
     };
     drop(outbox(&database).commit(transaction).await);
 }
@@ -238,9 +246,10 @@ impl Model {
         match who {
             "sets" => self.replace(&tick.timer.clone(), Some(tick)),
             "cancels" => self.replace(&tick.timer, None),
+            "emits" => _ = self.scheduled.insert(tick),
             _ => {
                 self.takes_effect.entry(tick.clone()).or_insert(true);
-                if who == "renews" && self.current.contains_key(&tick.timer) && tick.next().is_some() {
+                if who == "renews" && self.current.get(&tick.timer) == Some(&tick) && tick.next().is_some() {
                     self.replace(&tick.timer, tick.next());
                 }
                 self.effects.push((who.to_owned(), tick));
@@ -264,11 +273,19 @@ impl Flaw {
         if self == Self::UncheckedDrop && receipt.contains(r#""cancelled":true"#) {
             actions.truncate(1);
         }
+        let has_mark =
+            actions.iter().filter_map(|action| action.put()).any(|put| string(&put.item, "pk").starts_with(MARK));
         for put in actions.iter_mut().filter_map(|action| action.put.as_mut()).filter(|put| put.table_name == TIMERS) {
             if self == Self::NoMark && string(&put.item, "pk").starts_with(MARK) {
                 put.item.insert("sk".to_owned(), text("elsewhere"));
-            } else if self == Self::BlindRepeat && put.condition_expression() == Some("attribute_exists(pk)") {
-                put.condition_expression = None;
+            } else if !has_mark && put.condition_expression().is_some_and(|condition| condition.starts_with("fired_id"))
+            {
+                // An event that is claimed already sets its timer again.
+                put.condition_expression.iter_mut().for_each(|condition| match self {
+                    Self::BlindRepeat => condition.push_str(" OR attribute_not_exists(pk)"),
+                    Self::ReplacesNewer => condition.push_str(" OR attribute_exists(pk)"),
+                    Self::UncheckedDrop | Self::NoMark | Self::FiredRowWaits => {}
+                });
             }
         }
         let updates = actions.iter_mut().filter_map(|action| action.update.as_mut());
@@ -276,12 +293,6 @@ impl Flaw {
             let removed = update.expression_attribute_names.iter_mut().flat_map(|names| names.values_mut());
             removed.filter(|name| ["event_id", "created_at"].contains(&name.as_str())).for_each(|name| name.push('_'));
         }
-    }
-
-    /// Changes the result of a read.
-    pub(crate) fn misread(self, table: &str, key: &Item, found: Option<Item>) -> Option<Item> {
-        let invents_row = self == Self::BlindRepeat && table == TIMERS && !string(key, "pk").starts_with(MARK);
-        found.or_else(|| invents_row.then(|| key.clone()))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use oncebox::outbox::{Outbox, Transaction};
+use oncebox::outbox::{Format, Outbox, Transaction};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
@@ -57,7 +57,7 @@ pub(super) async fn reads(size: Size, not_due: u64) -> Measurement {
 /// Creates a world with a timer for each due time, in milliseconds since its start.
 async fn schedule(due: &[u64]) -> Arc<World> {
     let world = world(Capacity { instances: 0, batch_size: 0 }, Vec::new());
-    let outbox = Outbox::new(functions::without_network(&world), "outbox", "/sim").timers(TIMERS);
+    let outbox = Outbox::new(functions::without_network(&world), "outbox", "/sim").timers(TIMERS).format(Format::V10);
     let timers: Vec<_> = due.iter().enumerate().collect();
     for timers in timers.chunks(TIMERS_IN_TRANSACTION) {
         let transaction = timers.iter().fold(Transaction::new(), |transaction, (timer, due)| {

@@ -18,6 +18,7 @@ use oncebox::dynamodb::{self, CancelCode, Database, Item, Page, Query, Store, St
 use oncebox::effect::{self, Insert, Upsert};
 use oncebox::event::Envelope;
 use oncebox::operations::{EnvParts, Wired};
+use oncebox::outbox::Format;
 use oncebox::prelude::*;
 use oncebox::time::{Clock, Deadline};
 use oncebox_testing::{ScriptedTransport, aws_config, number};
@@ -114,6 +115,7 @@ fn setting(name: &str) -> Option<String> {
         "INBOX_TABLE" => "inbox",
         "QUARANTINE_TABLE" => "quarantine",
         "OUTBOX_TABLE" => "outbox",
+        "OUTBOX_FORMAT" => "10",
         "TIMERS_TABLE" => TIMERS,
         "ROUTES" => &json!({ Note::AGGREGATE_TYPE: [Topic::Billed.arn()] }).to_string(),
         "MAX_RECEIVE_COUNT" => &MAX_RECEIVES.to_string(),
@@ -234,7 +236,7 @@ impl App {
     pub(super) fn for_request(world: &Arc<World>, case: &Arc<Case>) -> Arc<Self> {
         let (connection, database) = Connection::open(world, case);
         connection.begin(Invocation::default());
-        let outbox = Outbox::new(database.clone(), "outbox", SOURCE).timers(TIMERS).inbox("inbox");
+        let outbox = Outbox::new(database.clone(), "outbox", SOURCE).timers(TIMERS).format(Format::V10).inbox("inbox");
         Self::new(case, &connection, database, outbox)
     }
 

@@ -21,7 +21,7 @@ use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::dynamodb::{Database, Table, Write};
 use oncebox::effect::{Effects, Reads};
 use oncebox::event::{Event, Message};
-use oncebox::outbox::{Outbox, Transaction};
+use oncebox::outbox::{Format, Outbox, Transaction};
 use oncebox::prelude::Commit;
 use serde::{Deserialize, Serialize};
 
@@ -79,7 +79,7 @@ fn order(step: &Step) -> Write {
 }
 
 pub(super) fn outbox(database: Database, source: &str) -> Outbox {
-    Outbox::new(database, "outbox", source).timers(TIMERS).inbox("inbox")
+    Outbox::new(database, "outbox", source).timers(TIMERS).format(Format::V10).inbox("inbox")
 }
 
 pub(super) fn api(desk: &Desk, database: Database, step: Step) -> Router {
