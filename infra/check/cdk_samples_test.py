@@ -32,7 +32,8 @@ def samples(page, language):
 
 [SHOP] = samples("deploy.md", "ts")
 [LINT] = [each for each in samples("deploy.md", "sh") if each.startswith("cfn-lint")]
-LEDGER, IMPORT, ADMIT = samples("connect-services.md", "ts")
+LEDGER, IMPORT = samples("../../examples/ledger/README.md", "ts")
+[ADMIT] = samples("connect-services.md", "ts")
 OWN_APP = SHOP[: SHOP.index("// The shop's stack")] + re.sub(r"const ledger = .*\n", lambda line: line[0] + IMPORT, LEDGER)
 [KEPT_INBOX] = re.findall(r"`(TableV2.fromTableName[^`]*)`", (ROOT / "docs" / "how-to" / "deploy.md").read_text())
 APPS = {

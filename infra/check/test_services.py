@@ -33,7 +33,7 @@ class Samples(unittest.TestCase):
     def test_the_service_that_only_consumes_passes(self):
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         shutil.copytree(STARTER / "oncebox", folder / "oncebox")
-        (folder / "template.yaml").write_text(sample("how-to/connect-services.md", "BookOrderFunction:"))
+        (folder / "template.yaml").write_text(sample("../examples/ledger/README.md", "BookOrderFunction:"))
         self.assertEqual(problems(folder / "template.yaml"), [])
 
     def test_the_starter_with_a_consumer_of_another_service_passes(self):

@@ -235,7 +235,7 @@ class Subscriber(Running):
     @classmethod
     def setUpClass(cls):
         cls.folder = shutil.copytree(STARTER, Path(cls.enterClassContext(tempfile.TemporaryDirectory())) / "ledger")
-        page = (HERE.parents[1] / "docs/how-to/connect-services.md").read_text()
+        page = (HERE.parents[1] / "examples/ledger/README.md").read_text()
         cls.template = next(each for each in re.findall(r"(?s)```yaml\n(.*?)```", page) if "BookOrderFunction:" in each)
         (cls.folder / "template.yaml").write_text(cls.template)
         (cls.folder / "built").mkdir()

@@ -22,7 +22,7 @@ from oncebox_dev.emulator import ARCHITECTURE, Emulator, variables
 from projects import TARGET, from_git, from_packages, home
 from user import PATIENCE_SECONDS, documented, eventually
 
-INSTALL, DEPLOY, LOCALLY = "how-to/install.md", "how-to/deploy.md", "how-to/run-locally.md"
+INSTALL, DEPLOY = "how-to/install.md", "how-to/deploy.md"
 CHARGED_ONCE = documented("getting-started.md", "OrderPlaced o-1")
 CDK_VERSIONS = json.loads((ROOT / "infra/cdk/package.json").read_text())["devDependencies"]
 FIRST_BUILD_SECONDS = 3600
@@ -241,7 +241,7 @@ class WaysIn(Step):
         project.run("cargo build --all-targets")
         with socket.create_server(("127.0.0.1", 0)) as free:
             port = free.getsockname()[1]
-        watch, call = documented(LOCALLY, "--env-file").splitlines()
+        watch, call = documented(INSTALL, "--env-file").splitlines()
         (project.folder / "batch.json").write_text(json.dumps(batch(450)))
         with project.start("make dev") as dev:
             aws = clients(dev.wait_for(r"http://127[\d.:]+(?=/_aws)"))
@@ -260,17 +260,17 @@ class Cdk(Step):
         project = from_git().export(CDK_NOTICES="false")
         self.addCleanup(project.run, "rm -rf infra target event.json")
         install_cli(project, "$url")
-        with project.start(documented(LOCALLY, "--watch")) as runner:
+        with project.start(documented(INSTALL, "--watch")) as runner:
             source = runner.wait_for(r"source \S+\n")
             # With `--watch`, the runner seeds no account.
             self.edit(project.folder / "src/lib.rs", "order.amount_cents);", "order.amount_cents).or_create();")
-            project.run(documented(LOCALLY, "cargo lambda build"))
+            project.run(documented(INSTALL, "cargo lambda build"))
             project.run(source + documented(DEPLOY, "aws-cdk init").replace("npx aws-cdk", "cdk"))  # the pinned version
             infra, app = project.cd("infra"), project.folder / "infra/bin/infra.ts"
             # `cdk init` takes the newest library, whose output the pinned CLI may be too old to read.
             infra.run(f"npm install --save-exact aws-cdk-lib@{CDK_VERSIONS['aws-cdk-lib']}")
             app.write_text(documented(DEPLOY, "new App()"))
-            in_infra, deploy = source.replace(" ", " ../"), documented(LOCALLY, "cdk bootstrap")
+            in_infra, deploy = source.replace(" ", " ../"), documented(INSTALL, "cdk bootstrap")
 
             infra.run(in_infra + deploy)
             self.send(project, "e-1")
@@ -290,19 +290,19 @@ class Cdk(Step):
             library, again = project.folder / "src/lib.rs", 'schedule("again", std::time::Duration::from_secs(900), order.clone())'
             self.edit(library, ".apply(debit", '.apply(debit.add("edited", 1)')
             self.edit(library, "transaction.emit(", f"transaction.{again}.emit(")
-            infra.run(in_infra + documented(LOCALLY, "--hotswap"))
+            infra.run(in_infra + documented(INSTALL, "--hotswap"))
             for function in ("charge-order", "place-order"):
                 runner.wait_for(f"Reloaded {function}")
             url = runner.wait_for(r"(?<=ANY )http\S+(?=/\s)")
             self.assertEqual(router_step.send(f"{url}/orders", order(450), "k")[0], 201)
             runner.wait_for(r"applied, then duplicate +accounts a-1: balance_cents -200 -> -650, edited=1\n")
-            self.assertIn("Timers that fired: 1.", project.run(f".local/runner/bin/oncebox-dev {documented(LOCALLY, '--skip')}"))
+            self.assertIn("Timers that fired: 1.", project.run(f".local/runner/bin/oncebox-dev {documented(INSTALL, '--skip')}"))
             runner.wait_for(r"applied, then duplicate +accounts a-1: balance_cents -650 -> -1100, edited 1 -> 2\n")
             project.run(f"{source}oncebox doctor")
 
     def send(self, project, event_id):
-        (project.folder / "event.json").write_text(documented(LOCALLY, "specversion").replace("e-1", event_id))
-        project.run(documented(LOCALLY, "--send"))
+        (project.folder / "event.json").write_text(documented(INSTALL, "specversion").replace("e-1", event_id))
+        project.run(documented(INSTALL, "--send"))
 
 
 class Http(Step):

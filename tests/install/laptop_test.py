@@ -23,7 +23,7 @@ from pathlib import Path
 import yaml
 from auditor.observe import scan
 from bootstrap import LOCAL, ROOT, TARGET
-from ledger_test import CDK, DEPLOY, LOCALLY, RUNNER, address, write_script
+from ledger_test import CDK, DEPLOY, INSTALL, RUNNER, address, write_script
 from oncebox_dev import stack
 from oncebox_dev.clients import clients, depth
 from oncebox_dev.emulator import NO_REAL_CREDENTIALS
@@ -169,7 +169,7 @@ class MakeDev(unittest.TestCase):
         shutil.copy(SAMPLE, self.project.folder / "batch.json")
         with socket.create_server(("127.0.0.1", 0)) as free:
             port = free.getsockname()[1]
-        watch, invoke = (f"{line} --invoke-port {port}" for line in documented(LOCALLY, "--env-file").splitlines())
+        watch, invoke = (f"{line} --invoke-port {port}" for line in documented(INSTALL, "--env-file").splitlines())
 
         # Cargo Lambda would compile the AWS SDK again, so the test starts the built function for it.
         self.enterContext(self.project.start(f"{watch} --only-lambda-apis")).wait_for("starting Runtime server")
@@ -191,7 +191,7 @@ class MakeDev(unittest.TestCase):
         (built := self.project.folder / "target/debug").mkdir(parents=True, exist_ok=True)
         shutil.copy(BUILT / "charge-order", built)
 
-        self.project.export(function=function).run(f"source .local/emulator.sh\n{documented(LOCALLY, '--binary-path')}")
+        self.project.export(function=function).run(f"source .local/emulator.sh\n{documented(INSTALL, '--binary-path')}")
 
         after = self.aws["lambda"].get_function_configuration(FunctionName=function)
         self.assertNotEqual(after["CodeSha256"], before["CodeSha256"])

@@ -1,4 +1,4 @@
-"""`make check-ledger`: runs the shop and the ledger of docs/how-to/connect-services.md on a laptop, with the page's commands.
+"""`make check-ledger`: runs the shop and the ledger of examples/ledger/README.md on a laptop, with the page's commands.
 
 The functions are compiled in a workspace with this checkout, so that the AWS SDK is not compiled again. A script therefore stands in for
 Cargo. `make check-install STEP=hotswap` runs the CDK app with the real one.
@@ -20,7 +20,7 @@ from system.helpers.services import BUILT, CLI
 from user import Shell, documented
 
 CDK = ROOT / "infra" / "cdk"
-DEPLOY, LOCALLY = "how-to/deploy.md", "how-to/run-locally.md"
+DEPLOY, INSTALL = "how-to/deploy.md", "how-to/install.md"
 WATCH = ".local/runner/bin/oncebox-dev --watch"
 PLACE, READ = documented(PAGE, "${ledger}").rstrip().rsplit("\n", 1)
 RUNNER = f"""PYTHONPATH='{ROOT}/infra/dev' exec '{LOCAL}/runner/bin/python' -c 'from oncebox_dev.cli import main; main()' "$@" """
@@ -104,7 +104,7 @@ class Laptop(unittest.TestCase):
 
     def test_make_dev_runs_the_ledger_alone(self):
         project = self.create_ledger()
-        (project.folder / "event.json").write_text(documented(LOCALLY, "specversion"))
+        (project.folder / "event.json").write_text(documented(INSTALL, "specversion"))
         with project.start("make dev") as dev:
             dev.wait_for("Running until")
             project.run("make send TO=book-order FILE=event.json")
@@ -128,7 +128,7 @@ class Laptop(unittest.TestCase):
             infra.run(f"{source}npx cdk bootstrap\n{documented(PAGE, 'npx cdk deploy --all')}")
             self.assert_shows_an_order(shop, runner)
 
-            destroyed = infra.run(f"{source}{documented(PAGE, 'npx cdk destroy --all')} --force")
+            destroyed = infra.run(f"{source}{documented('how-to/connect-services.md', 'npx cdk destroy --all')} --force")
             self.assertRegex(destroyed, r"(?s)ledger-dev: destroyed.*shop-dev: destroyed")
             aws = clients(address(runner, "show-balance").partition("/_aws")[0])
             self.assertEqual(aws["lambda"].list_functions()["Functions"], [])

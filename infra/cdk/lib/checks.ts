@@ -133,7 +133,7 @@ export function* replayWindowProblems(about: Construct, settings: Settings, keep
     const warning =
       `a replay can send events that are too old for this consumer's inbox, and they are quarantined; in its environment, set ` +
       `REPLAY_WINDOW_DAYS to ${keepDays} and INBOX_WINDOW_DAYS to at least ${needed + keepDays}. Events older than 90 days ` +
-      'also need INBOX_WINDOW_RAISED; see docs/how-to/replay.md';
+      'also need INBOX_WINDOW_RAISED; see docs/cli.md#keep-events';
     yield { id: 'replayWindow', warning, about };
   }
 }

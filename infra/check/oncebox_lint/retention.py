@@ -46,7 +46,7 @@ def replay_window(system: System) -> Problems:
             yield (function, "Properties", "Environment", "Variables"), (
                 f"an outbox keeps events for {kept:g} days, so a replay can send some that are too old for the inbox of {function}, "
                 f"and they are quarantined; set REPLAY_WINDOW_DAYS to {kept:g} and INBOX_WINDOW_DAYS to at least {kept + delivery:g}. "
-                f"Events older than {INBOX_WINDOW_DAYS} days also need INBOX_WINDOW_RAISED; see docs/how-to/replay.md"
+                f"Events older than {INBOX_WINDOW_DAYS} days also need INBOX_WINDOW_RAISED; see docs/cli.md#keep-events"
             )
 
 

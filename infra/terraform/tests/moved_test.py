@@ -1,4 +1,4 @@
-"""`make check-terraform`: the recipe of docs/how-to/changes.md for a module that was renamed without `moved`, under traffic."""
+"""`make check-terraform`: the recipe of infra/terraform/README.md for a module that was renamed without `moved`, under traffic."""
 
 import json
 import re
@@ -17,7 +17,7 @@ from oncebox_dev.emulator import Emulator
 from stage import Stage, order_api
 from tools.terraform import changes, errors
 
-RECIPE = manual.section("changes.md", "After a forgotten `moved` block")
+RECIPE = manual.section("../../infra/terraform/README.md", "After a forgotten `moved` block")
 BEFORE = manual.STAGE + manual.CONSUMER + manual.FUNCTION + manual.POLICY + manual.BUSINESS + order_api()
 RENAMED = re.sub(r'(module\.|module ")billing', r"\1charging", BEFORE)
 # "Reconcile" begins with this wait, because a younger event can still be on its way.

@@ -1,4 +1,4 @@
-"""Plans the consumer of docs/how-to/connect-services.md, which has no outbox, with a FIFO topic of another account."""
+"""Plans the consumer of examples/ledger/README.md, which has no outbox, with a FIFO topic of another account."""
 
 import json
 import re
@@ -10,7 +10,7 @@ from bootstrap import LOCAL, ROOT
 from oncebox_dev.emulator import Emulator
 from tools.terraform import FOLDER, Configuration, errors
 
-[SAMPLE] = re.findall(r"^```hcl\n(.*?)^```", (ROOT / "docs/how-to/connect-services.md").read_text(), re.MULTILINE | re.DOTALL)
+[SAMPLE] = re.findall(r"^```hcl\n(.*?)^```", (ROOT / "examples/ledger/README.md").read_text(), re.MULTILINE | re.DOTALL)
 TOPIC = "arn:aws:sns:us-east-1:111122223333:shop-events.fifo"
 STANDARD_TOPIC = TOPIC.removesuffix(".fifo")
 # What the page leaves to its reader.

@@ -1,4 +1,4 @@
-"""`make check-terraform`: the guide's configuration beside `oncebox-dev --watch`, with the commands of docs/how-to/run-locally.md."""
+"""`make check-terraform`: the guide's configuration beside `oncebox-dev --watch`, with the commands of docs/how-to/install.md."""
 
 import json
 import os
@@ -25,7 +25,7 @@ from up import BINARIES
 sys.path.append(str(ROOT / "tests" / "install"))
 from user import Shell, documented  # noqa: E402 - its folder has another install_test, so it comes last
 
-PAGE = "how-to/run-locally.md"
+PAGE = "how-to/install.md"
 RUNNER = f"""#!/bin/sh
 export PYTHONPATH={shlex.quote(str(ROOT / "infra/dev"))}
 exec {shlex.quote(str(LOCAL / "runner/bin/python"))} -c 'from oncebox_dev.cli import main; main()' "$@"

@@ -1,4 +1,4 @@
-//! The second service of docs/how-to/connect-services.md.
+//! The second service of examples/ledger/README.md.
 
 mod book_order;
 mod show_balance;

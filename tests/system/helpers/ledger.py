@@ -1,4 +1,4 @@
-"""The second service of docs/how-to/connect-services.md, compiled from the page's text."""
+"""The second service of examples/ledger/README.md, compiled from the page's text."""
 
 import os
 import re
@@ -9,7 +9,7 @@ from bootstrap import ROOT, TARGET
 from system.helpers import services
 from tests.starter_test import CARGO_TEST, samples
 
-PAGE = "how-to/connect-services.md"
+PAGE = "../examples/ledger/README.md"
 TEXT = (ROOT / "docs" / PAGE).read_text()
 FUNCTIONS = dict(zip(re.findall(r"^Create `src/bin/(.+?)\.rs`", TEXT, re.MULTILINE), samples(PAGE, "rust"), strict=True))
 [TEMPLATE] = (each for each in samples(PAGE, "yaml") if "BookOrderFunction:" in each)

@@ -16,13 +16,13 @@ from oncebox_dev.clients import depth
 from oncebox_dev.emulator import ACCOUNT, REGION, Emulator, http
 from oncebox_dev.routes import routes
 
-from system.helpers.ledger import PAGE, PREFIX, TEMPLATE, build
+from system.helpers.ledger import PREFIX, TEMPLATE, build
 from system.helpers.services import STARTER, Service, denials, replaced, wait_until
 from tests.starter_test import samples
 
 SHOP = (STARTER / "template.yaml").read_text()
 LEDGER = replaced(TEMPLATE, ("Binary: ", f"Binary: {PREFIX}"))
-[CATCH_UP] = (each.splitlines() for each in samples(PAGE, "sh") if "--dry-run" in each)
+[CATCH_UP] = (each.splitlines() for each in samples("how-to/connect-services.md", "sh") if "--dry-run" in each)
 [TABLES] = re.findall(r"`(Tables: [^`]*INBOX_ARN[^`]*)`", (ROOT / "docs/how-to/deploy.md").read_text())
 
 

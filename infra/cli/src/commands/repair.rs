@@ -81,7 +81,7 @@ pub(crate) fn resume(consumer: &str, is_restored: bool, scope: &Options) -> Vec<
 
 /// Returns what a person must check before a doubtful event is sent.
 pub(crate) fn check(doubt: &Doubt) -> String {
-    const CATCH_UP: &str = "if the consumer is new, replay with --catch-up as in docs/how-to/replay.md, or leave such events out with --from";
+    const CATCH_UP: &str = "if the consumer is new, replay with --catch-up as in docs/cli.md#let-a-new-consumer-catch-up, or leave such events out with --from";
     match doubt {
         Doubt::UnreadSubscription | Doubt::UnevaluatedFilter => {
             "compare the event with the subscription's filter".into()

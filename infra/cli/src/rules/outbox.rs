@@ -169,7 +169,7 @@ impl<'a> Doctor<'a> {
                 outbox,
                 "it keeps published events, but has no index \"pending\" with the keys pending and sk",
                 "the sweeper fails, so events that the relay could not publish are never published",
-                "add the index, as docs/how-to/replay.md describes",
+                "add the index, as docs/cli.md#keep-events describes",
             );
         }
     }

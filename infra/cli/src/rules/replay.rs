@@ -27,7 +27,7 @@ impl Doctor<'_> {
                     "a replay can send events that are too old for the inbox, and they are quarantined",
                     format!(
                         "set REPLAY_WINDOW_DAYS to {covered}, and replay no older event; before you increase \
-                         INBOX_WINDOW_DAYS instead, read docs/how-to/replay.md"
+                         INBOX_WINDOW_DAYS instead, read docs/cli.md#keep-events"
                     ),
                 );
             }

@@ -1,4 +1,4 @@
-"""The Terraform configuration after each step of docs/how-to/existing-system.md, from the samples of that page."""
+"""The Terraform configuration after each step of docs/how-to/existing-system.md, from the samples of that page and of the README."""
 
 import os
 import re
@@ -10,7 +10,7 @@ from oncebox_dev.emulator import ARCHITECTURE
 from tools.terraform import FOLDER
 
 HERE = Path(__file__).parent
-# Each is a mistake that the page names, as a pattern in its last sample and what replaces it.
+# Each is a mistake that the README names, as a pattern in its sample and what replaces it.
 MISTAKES = {
     "delete-policy": (r"(?ms)^removed \{.*?^\}", ""),
     "module-environment": (r"environment, local\.settings", "environment, { APP_TABLE = local.settings.APP_TABLE }"),
@@ -61,7 +61,8 @@ class Source:
             (folder / name).write_text(local.replace("arm64", ARCHITECTURE) + "\n")
 
 
-PREPARE, RETRIES, MODULE = samples("existing-system.md")
+PREPARE, RETRIES = samples("existing-system.md")
+[MODULE] = samples("../../infra/terraform/README.md")
 _, TABLES, OUTBOX, ALARM_TOPIC = blocks(samples("terraform.md")[0])
 
 EXISTING = Source().add((HERE / "existing.tftpl").read_text())
@@ -74,7 +75,7 @@ def in_module(mistake: str) -> Source:
     if mistake in MISTAKES:
         sample, count = re.subn(*MISTAKES[mistake], sample)
         if count != 1:
-            raise RuntimeError(f"the page's last sample has changed, so correct the pattern of {mistake}")
+            raise RuntimeError(f"the README's sample has changed, so correct the pattern of {mistake}")
     moved = re.findall(r"moved \{\s+from = (\S+)", sample)
     own = RETRYING.remove("aws_sqs_queue_policy.payments", *moved).replace("aws_sqs_queue.payments.arn", "module.credits.queue_arn")
     return own.add(OUTBOX.replace("module.billing", "module.credits"), ALARM_TOPIC, sample)

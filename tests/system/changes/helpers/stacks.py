@@ -194,7 +194,7 @@ class Shop(Stack):
 
 
 class Ledger(Stack):
-    """The subscriber of connect-services.md."""
+    """The subscriber of examples/ledger/README.md."""
 
     consumers = ("book-order",)
 
@@ -205,7 +205,7 @@ class Ledger(Stack):
         shop.stacks.append(self)
 
     def template(self):
-        [page] = (each for each in samples("how-to/connect-services.md", "yaml") if "BookOrderFunction:" in each)
+        [page] = (each for each in samples("../examples/ledger/README.md", "yaml") if "BookOrderFunction:" in each)
         return replaced(
             page,
             (IMPORT, self.subscription),
