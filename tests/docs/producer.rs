@@ -1,6 +1,8 @@
 //! The examples of docs/how-to/producer.md and of the crate's README.
 
 mod invoked {
+    use std::collections::HashSet;
+
     use oncebox::prelude::*;
     use serde::{Deserialize, Serialize};
 
@@ -12,8 +14,8 @@ mod invoked {
     oncebox::event!(OrderPlaced = "OrderPlaced", aggregate "Order", id order_id);
 
     async fn place(order: OrderPlaced, outbox: Outbox, orders: Table) -> Result<(), Error> {
-        let key = IdempotentRequest::once("place-order", &order.order_id);
-        let transaction = Transaction::new().idempotent(key).apply(orders.insert(&order));
+        // The insert fails if the id is taken, so a retry writes nothing.
+        let transaction = Transaction::new().apply(orders.insert(&order)).safe_to_repeat();
         outbox.commit(transaction.emit(order)).await?;
         Ok(())
     }
@@ -24,6 +26,27 @@ mod invoked {
 
     fn main() {
         oncebox::run(place_order)
+    }
+
+    #[derive(Serialize, Deserialize)]
+    pub struct Used {
+        pub record_id: String,
+    }
+    oncebox::event!(Used = "Used", aggregate "Record", id record_id);
+
+    async fn meter(mut batch: Vec<Used>, outbox: Outbox, (): ()) -> Result<(), Error> {
+        // A batch can have one record twice, but an invocation can use a key only once.
+        let mut ids = HashSet::new();
+        batch.retain(|used| ids.insert(used.record_id.clone()));
+        for used in batch {
+            let key = IdempotentRequest::once("meter", format!("used/{}", used.record_id));
+            outbox.commit(Transaction::new().idempotent(key).emit(used)).await?;
+        }
+        Ok(())
+    }
+
+    pub fn metering(env: &Env) -> impl Function {
+        env.producer((), meter)
     }
 }
 
@@ -96,7 +119,7 @@ mod tests {
     use oncebox_testing::{Given, HttpRequest};
     use serde_json::json;
 
-    use super::invoked::{OrderPlaced, place_order};
+    use super::invoked::{OrderPlaced, Used, metering, place_order};
 
     #[test]
     fn an_order_is_placed_once_by_its_id() {
@@ -109,6 +132,30 @@ mod tests {
             .then_emitted(|event: &OrderPlaced, _| assert_eq!(event.quantity, 2))
             .when_invoked(&order)
             .then_nothing_written();
+    }
+
+    #[test]
+    fn another_order_with_a_taken_id_gets_an_error() {
+        Given::new().strict().table("orders", ["order_id"]).system().seeds([0]).run(|run| {
+            let order = |quantity| json!({ "order_id": "o-1", "quantity": quantity });
+            run.invoke(place_order, order(2)).unwrap();
+            let error = run.invoke(place_order, order(3)).unwrap_err().to_string();
+            assert!(error.contains("the condition of business write 0 was false"), "{error}");
+            assert_eq!(run.items("orders"), [order(2)]);
+        });
+    }
+
+    #[test]
+    fn each_record_is_metered_once_although_batches_repeat_it() {
+        Given::new().strict().system().seeds([0]).crash_at_every_request().run(|run| {
+            for batch in [["a", "a", "b"], ["a", "a", "b"], ["b", "c", "b"]] {
+                run.invoke(metering, batch.map(|id| json!({ "record_id": id }))).unwrap();
+            }
+            run.settle();
+            let mut ids = Vec::from_iter(run.events::<Used>().into_iter().map(|used| used.record_id));
+            ids.sort();
+            assert_eq!(ids, ["a", "b", "c"]);
+        });
     }
 
     #[test]

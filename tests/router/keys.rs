@@ -100,7 +100,7 @@ fn a_loop_with_one_key_fails_in_every_invocation() {
         given().system().seeds([0]).run(|run| {
             for _ in 0..2 {
                 let error = run.invoke(|env| env.producer((), looping), runs).unwrap_err().to_string();
-                assert!(error.contains("a key of its own"), "{error}");
+                assert!(error.contains("a key of its own") && error.contains("remove the copies"), "{error}");
             }
             assert_eq!(cents(run), 100);
         });

@@ -233,8 +233,12 @@ impl IdempotentRequest {
     /// Returns a key that your code has chosen for one commit, such as the month of a scheduled job. `api` is the template's
     /// `IdempotentApi`. Take `key` from the Lambda event and not from the clock, because a retry runs later.
     ///
-    /// Only the key is compared, and it is remembered for 400 days. A repeat writes nothing, and returns the first result. A second
-    /// commit with this key in the same invocation fails with [`KeyUsedTwice`](crate::outbox::CommitError::KeyUsedTwice).
+    /// Only the key is compared, and it is remembered for 400 days. A repeat writes nothing, and returns the first result. So let the
+    /// key name the operation, as in `refund/p-1`. An `insert` of an id from the input is
+    /// [safe to repeat](crate::outbox::Transaction::safe_to_repeat) instead, because a key would hide that the id is taken.
+    ///
+    /// A second commit with this key in the same invocation fails with [`KeyUsedTwice`](crate::outbox::CommitError::KeyUsedTwice), so
+    /// remove the copies from a batch of records first.
     pub fn once(api: &str, key: impl fmt::Display) -> Self {
         Self::of_own_key(api, "", &key.to_string(), "").remember_for(Duration::from_hours(400 * 24))
     }

@@ -130,10 +130,10 @@ mistakes! {
          .always_store_response().";
     CommitWithoutKey = "commit-without-key", Stop,
         "In a route, take Commit, and return the transaction from the closure of commit.run. If clients send no \
-         Idempotency-Key, call commit.key_optional() first. In env.producer, add .idempotent(IdempotentRequest::once(name, key)) to \
-         the transaction, or pass that key to outbox.run_idempotent, with a key such as the month, and set the template's \
-         IdempotentApi to that name. Only if a repeat does no harm, as for the renewal of a session, call .safe_to_repeat() \
-         on the transaction instead.";
+         Idempotency-Key, call commit.key_optional() first. In env.producer, call .safe_to_repeat() on a transaction that inserts an id \
+         from the input. Otherwise, add .idempotent(IdempotentRequest::once(name, key)) to it, or pass that key to \
+         outbox.run_idempotent. Let the key name the operation, such as invoice/2027-01, and set the template's IdempotentApi to \
+         that name. If a repeat does no harm, as for the renewal of a session, .safe_to_repeat() is enough too.";
     KeyInClosure = "key-in-closure", Stop,
         "Pass the key to outbox.run_idempotent, which recognises a repeat whatever the closure decides. In commit.run, remove \
          it, and let the client send it as the Idempotency-Key.";

@@ -9,8 +9,8 @@
 //! # #[derive(serde::Serialize, serde::Deserialize)] struct OrderPlaced { order_id: String, sku: String, quantity: u32 }
 //! # oncebox::event!(OrderPlaced = "OrderPlaced", aggregate "Order", id order_id);
 //! async fn place(order: OrderPlaced, outbox: Outbox, orders: Table) -> Result<(), Error> {
-//!     let key = IdempotentRequest::once("place-order", &order.order_id);
-//!     outbox.commit(Transaction::new().idempotent(key).apply(orders.insert(&order)).emit(order)).await?;
+//!     // The insert fails if the id is taken, so a retry writes nothing.
+//!     outbox.commit(Transaction::new().apply(orders.insert(&order)).emit(order).safe_to_repeat()).await?;
 //!     Ok(())
 //! }
 //!

@@ -129,7 +129,8 @@ impl Transaction {
         self
     }
 
-    /// States that it does no harm to commit the transaction again, as for the renewal of a session.
+    /// States that it does no harm to commit the transaction again, as for the renewal of a session. An `insert` of an id from the
+    /// input is safe too, because it fails every repeat while its item exists.
     ///
     /// A route or a layer can then pass it to [`Outbox::commit`](super::Outbox::commit) or [`Outbox::run`](super::Outbox::run), which
     /// ignore the `Idempotency-Key`. It is committed for each repeat of the request, also with HEAD. In `Env::producer`, it needs
