@@ -186,8 +186,32 @@ fn a_producer_gets_the_remedy_and_a_route_answers_409() {
         .producer_function(|env| env.router("api", Router::new().route("/", post(pay))))
         .when_requested(HttpRequest::post("/", ()).key("k"))
         .then_status(409);
-    assert_eq!(api.body()["type"], "urn:oncebox:condition-failed");
+    assert_eq!(api.body()["type"], "urn:oncebox:missing-item");
     assert_eq!(api.kit().memory().items("accounts").len(), 1);
+}
+
+#[test]
+fn a_missing_parent_is_reported_with_the_position_of_the_write_that_needs_it() {
+    let clubs = Table::new("clubs", ["pk"]);
+    let teams = Table::new("teams", ["pk", "sk"]).guarded_by(&clubs, "changes");
+    let members = Table::new("members", ["pk", "sk"]).guarded_by(&teams, ("TEAM", "changes"));
+    let (club, team) = (json!({"pk": "t"}), json!({"pk": "t", "sk": "TEAM"}));
+    let rows = || {
+        let leave = Transaction::new().apply(debit("b")).apply(members.item(("t", "ann")).delete());
+        leave.apply(members.insert(json!({"pk": "t", "sk": "bob"})))
+    };
+    for (stored, transaction, expected) in [
+        (("clubs", &club), rows(), (2, "teams")),
+        (("teams", &team), rows(), (2, "clubs")),
+        (("clubs", &club), rows().apply(teams.item(&team).set("motto", "go")), (3, "teams")),
+    ] {
+        let given = given().table("clubs", ["pk"]).table("teams", ["pk", "sk"]).table("members", ["pk", "sk"]);
+        let producer = given.put(stored.0, stored.1).producer(|kit| kit.outbox());
+        producer.when_called(async |outbox| outbox.commit(transaction).await).then_returned(|result| {
+            let Err(CommitError::MissingItem { index, table }) = result else { panic!("{result:?}") };
+            assert_eq!((*index, table.as_str()), expected);
+        });
+    }
 }
 
 #[test]

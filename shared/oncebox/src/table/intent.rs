@@ -146,6 +146,11 @@ impl Intent {
         is_missing.then(|| CancelReason::missing_item(table_of(action).unwrap_or_default()))
     }
 
+    /// Returns the position of the author's write for whose sake the library has added this write of a parent.
+    pub(crate) fn added_for(&self) -> Option<usize> {
+        self.parent.as_ref()?.added_for
+    }
+
     /// Returns whether the guard is more than that the item exists, which seldom changes.
     pub(crate) fn guards_values(&self) -> bool {
         self.guard.as_ref().is_some_and(|guard| guard.exists != Some(true) || !guard.attributes.is_empty())

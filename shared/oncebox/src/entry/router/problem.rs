@@ -44,6 +44,7 @@ pub(super) enum Kind {
     InvalidToken,
     NoCaller,
     ConditionFailed,
+    MissingItem,
     InProgress,
     KeyReused,
     OtherCredentials,
@@ -66,6 +67,7 @@ impl Kind {
             Self::InvalidToken => "urn:oncebox:invalid-page-token",
             Self::NoCaller => "urn:oncebox:no-caller",
             Self::ConditionFailed => "urn:oncebox:condition-failed",
+            Self::MissingItem => "urn:oncebox:missing-item",
             Self::InProgress => "urn:oncebox:in-progress",
             Self::KeyReused => "urn:oncebox:idempotency-key-reused",
             Self::OtherCredentials => "urn:oncebox:other-credentials",
@@ -91,7 +93,6 @@ tokio::task_local! {
     pub(super) static COMMIT_HAS_KEY: bool;
 }
 
-const CONFLICTS: &str = "the request conflicts with the stored data";
 const OUTCOME_UNKNOWN: &str = "it is unknown whether the request was carried out; check that before you repeat it";
 pub(super) const NOT_STORED: &str = "this request was already answered, but its response can have a secret and was not stored; \
     a new Idempotency-Key would carry out the request again";
@@ -204,8 +205,12 @@ impl ApiError {
             CommitError::RequestInProgress => {
                 Self::of(409, Kind::InProgress, "this request is in progress; send it again")
             }
-            CommitError::ConditionFailed { .. } => Self::of(409, Kind::ConditionFailed, CONFLICTS),
-            CommitError::MissingItem { .. } => failed(409, Kind::ConditionFailed, CONFLICTS),
+            CommitError::ConditionFailed { .. } => {
+                Self::of(409, Kind::ConditionFailed, "the request conflicts with the stored data")
+            }
+            CommitError::MissingItem { .. } => {
+                failed(409, Kind::MissingItem, "the request changes an item that does not exist")
+            }
             CommitError::Invalid(_) | CommitError::Rejected(_) if !error.needs_deployment() => failed(
                 422,
                 Kind::NotStorable,
@@ -261,7 +266,7 @@ impl axum::response::IntoResponse for ApiError {
         }
         match &cause {
             Some(error) if kind == Kind::InvalidValue => tracing::info!(status, error, "the request was refused"),
-            Some(error) if matches!(kind, Kind::OtherCredentials | Kind::ConditionFailed) => {
+            Some(error) if matches!(kind, Kind::OtherCredentials | Kind::MissingItem) => {
                 tracing::warn!(status, error, "the request was refused")
             }
             Some(error) => tracing::error!(status, error, "the request failed"),

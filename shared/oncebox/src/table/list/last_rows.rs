@@ -48,6 +48,8 @@ pub(crate) struct ParentWrite {
     pub(super) numbers: Vec<String>,
     /// Whether the action only checks a parent that is missing, because the commit only deletes rows.
     pub(super) can_be_missing: bool,
+    /// If the library has added the action: the position of the author's first write that needs the parent.
+    pub(in crate::table) added_for: Option<usize>,
 }
 
 /// The rows of one table and one parent that a commit writes.
@@ -71,7 +73,14 @@ pub(in crate::table) struct Renewal {
 
 impl ParentWrite {
     pub(super) fn new(table: &str, key: Item) -> Self {
-        Self { table: table.to_owned(), key, rows: Vec::new(), numbers: Vec::new(), can_be_missing: false }
+        Self {
+            table: table.to_owned(),
+            key,
+            rows: Vec::new(),
+            numbers: Vec::new(),
+            can_be_missing: false,
+            added_for: None,
+        }
     }
 
     /// Adds the other writes of parents that were read. The code never gets the attribute, so it cannot put it back.

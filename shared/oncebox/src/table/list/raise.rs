@@ -27,6 +27,7 @@ pub(in crate::table) fn raise_parents(
     seen: &Seen,
 ) -> Result<Vec<(usize, ParentWrite)>, String> {
     note_writes(actions);
+    let of_author = 0..actions.len();
     let mut found: Vec<(usize, ParentWrite)> = Vec::new();
     // Two tables of rows can have different numbers in one parent.
     let mut raised: Vec<(usize, String)> = Vec::new();
@@ -36,6 +37,8 @@ pub(in crate::table) fn raise_parents(
         let Some(Action::Typed(Write { table, parts: Ok(row), .. })) = actions.get(at) else { continue };
         let needs_parent = !matches!(row.operation, Operation::Delete)
             && !found.iter().any(|(position, write)| *position == at && write.can_be_missing);
+        let added_for = || found.iter().find(|(position, _)| *position == at)?.1.added_for;
+        let cause = if of_author.contains(&at) { Some(at) } else { added_for() };
         let (table, row_key) = (Arc::clone(table), row.key.clone());
         let Some((parent, key)) = parent_of(&table, row)? else { continue };
         let address = Address { table: &parent.table.name, attributes: &key, is_key: true };
@@ -59,6 +62,9 @@ pub(in crate::table) fn raise_parents(
         }
         write.add_row(&table, row_key, seen);
         write.can_be_missing &= !needs_parent;
+        if needs_parent && !of_author.contains(&position) {
+            write.added_for = write.added_for.or(cause);
+        }
         if needs_parent && is_for_missing_item(action) {
             return Err(parent.problem("requires that this parent is missing; insert the parent instead"));
         }
