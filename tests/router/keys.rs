@@ -6,6 +6,7 @@ use axum::response::Response;
 use axum::routing::post;
 use oncebox::prelude::*;
 use oncebox_testing::{Fault, Given, HttpRequest, Operation, Run, Subscription};
+use oncebox_tests::Capture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -175,6 +176,40 @@ fn copies_of_a_webhook_that_differ_and_arrive_at_once_credit_once() {
             assert_eq!(cents(run), 250);
         },
     );
+}
+
+/// Emits as many events as the notice says. With `or_one`, it then tries again with a single event.
+async fn bulk(commit: Commit, JsonBody(notice): JsonBody<Value>) -> Response {
+    let size = |name: &str| usize::try_from(notice[name].as_u64().unwrap_or_default()).unwrap();
+    let commit = if notice["has_header"] == true { commit } else { commit.key(format!("imported/{notice}")) };
+    let commit = if notice["on_error"] == true { commit.on_error(|_| StatusCode::BAD_REQUEST) } else { commit };
+    let (id, reply) = ("a".repeat(1 + size("bytes")), "a".repeat(size("reply")));
+    let events = |count| (0..count).fold(Transaction::new(), |all, _| all.emit(Credited { id: id.clone() }));
+    let response = commit.run(async |_| Ok((events(size("events")), reply))).await;
+    if notice["or_one"] == true { commit.run(async |_| Ok((events(1), ()))).await } else { response }
+}
+
+#[test]
+fn a_webhook_that_cannot_be_stored_triggers_the_alarm_and_blocks_no_other() {
+    let post = |notice: Value| HttpRequest::post("/", notice);
+    for (request, status, alarms) in [
+        (post(json!({"events": 99})), 200, 0),
+        (post(json!({"events": 100})), 422, 1),
+        (post(json!({"events": 150, "on_error": true})), 400, 1),
+        (post(json!({"events": 1, "bytes": 300_000})), 422, 1),
+        (post(json!({"events": 1, "reply": 300_000})), 422, 1),
+        (post(json!({"events": 150, "or_one": true})), 200, 0),
+        (post(json!({"events": 150})).user("ann"), 422, 0),
+        (post(json!({"events": 150, "has_header": true})).key("k"), 422, 0),
+    ] {
+        let (log, _guard) = Capture::start("warn");
+        let api = given().strict().producer_function(|env| env.router("webhook", Router::new().fallback(bulk)));
+        let api = api.when_requested(request.clone()).then_status(status);
+        api.when_requested(post(json!({"events": 1}))).then_status(200);
+        let log = log.text();
+        let counted = log.lines().filter(|line| line.contains(r#""Mistakes":1"#) && line.contains("not-storable"));
+        assert_eq!((counted.count(), log.matches("webhook.md#limits").count()), (alarms, alarms), "{log}");
+    }
 }
 
 #[test]

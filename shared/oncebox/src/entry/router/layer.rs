@@ -26,8 +26,10 @@ use crate::dynamodb::Database;
 use crate::effect::in_route;
 use crate::guard::{Run, read_log};
 use crate::inbox::{IdempotentRequest, RepeatedRequest};
+use crate::mistakes::report::count_for_alarm;
 use crate::outbox::{CommitError, Outbox, unkeyed};
 use crate::sync::lock;
+use crate::telemetry::MISTAKES;
 
 /// Bytes of a body that is compared with that of a repeated request. Lambda accepts no larger event.
 const MAX_BODY: usize = 6 * 1024 * 1024;
@@ -123,6 +125,8 @@ pub(super) struct Exchange {
     pub(super) identity: Mutex<Option<String>>,
     pub(super) sender: Mutex<Peer>,
     pub(super) progress: Mutex<RequestProgress>,
+    /// The cause of the last failed commit, if the request cannot be stored.
+    pub(super) why_not_storable: Mutex<Option<String>>,
     /// What the request has read outside of the closure of a commit.
     pub(super) reads: Run,
     /// The first response, while the request passes the middleware a second time to fetch it from `Commit`.
@@ -184,6 +188,22 @@ impl Exchange {
                 request.belonging_to(credentials::of(&self.headers, query, &key.to_string(), sender.has_signed()));
         }
         Ok(request.begun_at(*lock(&self.began)))
+    }
+
+    /// Triggers the alarm if a request with the code's key cannot be stored, unless its caller is a person, who can correct it.
+    /// This waits for the end of the route, which can still commit less.
+    fn report_lost_webhook(&self) {
+        const NAME: &str = "not-storable";
+        let Some(cause) = lock(&self.why_not_storable).take() else { return };
+        if self.replays_only_status() && *lock(&self.progress) == RequestProgress::Refused {
+            tracing::warn!(
+                target: MISTAKES,
+                mistake = NAME,
+                "a request with commit.key is lost: {cause}. Let the route store less, and have the request sent again, as \
+                 docs/how-to/webhook.md#limits says"
+            );
+            count_for_alarm(NAME, 1, self.api.database.now());
+        }
     }
 
     /// Returns whether a response that has not come from `Commit::run` can be the answer to a committed request.
@@ -253,6 +273,7 @@ async fn respond(api: Arc<Api>, reads: Run, request: Request, next: Next) -> Res
         identity: Mutex::default(),
         sender: sender(&parts).into(),
         progress: RequestProgress::Routed.into(),
+        why_not_storable: Mutex::default(),
         reads,
         first: Mutex::default(),
     });
@@ -265,6 +286,7 @@ async fn respond(api: Arc<Api>, reads: Run, request: Request, next: Next) -> Res
     let route = exchange.reads.clone().enter(next.run(Request::from_parts(parts, body)));
     let answer = AssertUnwindSafe(route).catch_unwind().await;
     exchange.reads.end();
+    exchange.report_lost_webhook();
     let status = answer.as_ref().map_or(StatusCode::INTERNAL_SERVER_ERROR, Response::status);
     let Some(first) = exchange.find_first(status).await else {
         return answer.unwrap_or_else(|panic| resume_unwind(panic));

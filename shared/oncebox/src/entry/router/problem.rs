@@ -141,6 +141,11 @@ impl ApiError {
         self.status == 401
     }
 
+    /// Returns why the request cannot be stored, if that is the problem.
+    pub(super) fn why_not_storable(&self) -> Option<String> {
+        self.cause.clone().filter(|_| self.kind == Kind::NotStorable)
+    }
+
     /// Adds what is logged, and what the client does not see.
     pub(super) fn because(self, cause: &(dyn std::error::Error + 'static)) -> Self {
         Self { cause: Some(redacted_message(cause)), ..self }
