@@ -1,10 +1,13 @@
 //! A `Rest` carries the stored fields that its struct lacks, and shows them to nobody.
 
+use std::collections::BTreeMap;
+
 use axum::routing::post;
 use axum::{Json, Router};
 use oncebox::dynamodb::{Item, from_item, to_item};
 use oncebox::prelude::*;
 use oncebox_testing::HttpRequest;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -81,6 +84,80 @@ fn a_new_value_has_none_of_the_fields() {
     assert_eq!(run(&nested(part("a", 1)), set_new), Ok(nested(json!({"name": ""}))));
     let set_edited = |row: With<Part>| items().item("a").set("field", Part { name: "x".into(), ..row.field });
     assert_eq!(run(&nested(part("a", 1)), set_edited), Ok(nested(part("x", 1))));
+}
+
+/// Changes a value as a PATCH does.
+fn patched<T: Serialize + DeserializeOwned>(value: &T, patch: impl FnOnce(&mut Value)) -> T {
+    let mut document = json!(value);
+    patch(&mut document);
+    serde_json::from_value(document).unwrap()
+}
+
+#[test]
+fn a_patch_of_the_name_keeps_the_address() {
+    #[derive(Serialize, Deserialize)]
+    struct Address {
+        city: String,
+        #[serde(flatten)]
+        rest: Rest,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Customer {
+        id: String,
+        name: String,
+        address: Address,
+    }
+    let rename = |customer: Customer| items().put(patched(&customer, |document| document["name"] = json!("Bo")));
+    let customer = |name| stored(json!({"id": "a", "name": name, "address": {"city": "Leeds", "verified_by": "post"}}));
+    assert_eq!(run(&customer("Ann"), rename), Ok(customer("Bo")));
+}
+
+#[test]
+fn after_json_only_a_changed_struct_and_a_changed_list_lose_the_fields() {
+    assert_changes!(|order| *order = patched(order, |_| {}), {});
+    assert_changes!(|order| *order = patched(order, |json| json["billing"]["name"] = json!("x")), {"billing": {"name": "x"}});
+    assert_changes!(
+        |order| *order = patched(order, |json| json["lines"].as_array_mut().unwrap().reverse()),
+        {"lines": [part("b", 2), part("a", 1)]}
+    );
+    assert_changes!(
+        |order| *order = patched(order, |json| json["lines"][0]["name"] = json!("x")),
+        {"lines": [{"name": "x"}, {"name": "b"}]}
+    );
+    assert_changes!(|order| order.lines[0] = patched(&order.lines[0], |_| {}), {"lines": [{"name": "a"}, part("b", 2)]});
+    assert_changes!(|order| order.saved.push(patched(&order.billing, |_| {})), {"saved": [{"name": "c"}]});
+    assert_changes!(|order| order.shipping = patched(&order.billing, |_| {}), {"shipping": {"name": "c"}});
+}
+
+#[test]
+fn a_default_drops_the_fields_of_an_unchanged_struct_also_after_json() {
+    assert_changes!(|order| order.billing.rest = Rest::default(), {"billing": {"name": "c"}});
+    assert_changes!(
+        |order| {
+            *order = patched(order, |_| {});
+            (order.billing.rest, order.lines[1].rest) = Default::default();
+        },
+        {"billing": {"name": "c"}, "lines": [part("a", 1), {"name": "b"}]}
+    );
+}
+
+#[test]
+fn an_unchanged_struct_keeps_its_stored_form_inside_a_changed_one() {
+    #[derive(Serialize, Deserialize)]
+    struct Parcel {
+        at: jiff::Timestamp,
+        parts: BTreeMap<String, Part>,
+        #[serde(flatten)]
+        rest: Rest,
+    }
+    let parcel = json!({"at": "2027-01-10T09:30:00.000Z", "parts": {"x": part("a", 1), "y": part("b", 2)}, "newer": 1});
+    let unchanged = |row: With<Parcel>| items().put(patched(&row, |_| {}));
+    assert_eq!(run(&nested(parcel.clone()), unchanged), Ok(nested(parcel.clone())));
+
+    let rename =
+        |row: With<Parcel>| items().put(patched(&row, |json| json["field"]["parts"]["y"]["name"] = json!("z")));
+    let renamed = json!({"at": parcel["at"], "parts": {"x": part("a", 1), "y": {"name": "z"}}});
+    assert_eq!(run(&nested(parcel), rename), Ok(nested(renamed)));
 }
 
 #[test]

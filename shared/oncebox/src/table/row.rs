@@ -1,12 +1,14 @@
 //! What [`Table::put`](super::Table::put) takes, and how a put finds the read of its type.
 
 use std::any::type_name;
+use std::sync::Arc;
 
 use aws_sdk_dynamodb::types::AttributeValue;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::value::attribute::{IntoAttribute, from_item, parses};
+use super::value::rest::{self, Marked};
 use crate::guard::{Sighting, struct_name};
 use crate::store::Item;
 
@@ -40,6 +42,8 @@ pub struct RowType {
     pub(super) name: fn() -> &'static str,
     /// Reads an item into the type, and returns what that writes.
     pub(super) reread: fn(&Item) -> Option<Item>,
+    /// The value of the put, if it has a struct with a `Rest` that was parsed from JSON.
+    pub(super) with_json: Option<Arc<Marked>>,
 }
 
 impl<T: Serialize + DeserializeOwned> Row<()> for T {
@@ -48,7 +52,9 @@ impl<T: Serialize + DeserializeOwned> Row<()> for T {
             Ok(AttributeValue::M(item)) => Some(item),
             _ => None,
         };
-        (self.into_attribute(), RowType { name: name_of::<T>, reread })
+        let (item, marked) = rest::with_marks(|| self.into_attribute());
+        let with_json = marked.filter(Marked::has_struct_from_json).map(Arc::new);
+        (item, RowType { name: name_of::<T>, reread, with_json })
     }
 }
 
@@ -77,7 +83,7 @@ impl Row<AttributeValue> for AttributeValue {
 }
 
 impl RowType {
-    const OF_SDK: Self = Self { name: type_name::<Item>, reread: |item| Some(item.clone()) };
+    const OF_SDK: Self = Self { name: type_name::<Item>, reread: |item| Some(item.clone()), with_json: None };
 }
 
 impl Sighting {

@@ -5,6 +5,7 @@
 
 use aws_sdk_dynamodb::types::AttributeValue::{self, M};
 
+use super::from_json::RoundTrip;
 use super::members::Probe;
 use super::merge::{Merge, Merged};
 use super::read_back::{ReadBack, Repaired};
@@ -15,6 +16,7 @@ use crate::store::Item;
 use crate::store::item_id::{Address, is_equal, is_same_item};
 use crate::store::limits::value_bytes;
 use crate::table::row::RowType;
+use crate::table::value::rest;
 use crate::table::write::Edit;
 use crate::telemetry::redacted_name;
 
@@ -38,7 +40,10 @@ pub(in crate::table) fn changes(
     };
     let guard = guard?;
     let stored = &*sighting.own_item()?;
-    let read = (row.reread)(stored)?;
+    let reread = || (row.reread)(stored);
+    let (read, marked) = if row.with_json.is_some() { rest::with_marks(reread) } else { (reread(), None) };
+    let completed = row.with_json.as_deref().zip(marked.as_ref()).map(|(new, read)| RoundTrip { new, read }.item(put));
+    let (read, put) = (read?, completed.as_ref().unwrap_or(put));
     // Most items have nothing that their type would write differently.
     let merged = (!is_same_item(&read, stored)).then(|| merge(address.table, stored, read, put, row.reread));
     let merged = merged.as_ref().unwrap_or(put);

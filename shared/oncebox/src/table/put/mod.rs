@@ -1,6 +1,7 @@
 //! Turns a put into an update of what the code has changed. `changes` is the entry, and `merge` does most of the work.
 
 pub(super) mod changes;
+mod from_json;
 mod members;
 mod merge;
 mod moves;

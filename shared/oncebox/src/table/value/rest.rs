@@ -3,7 +3,7 @@
 //! Serde hands a flattened field its values through a buffer, in which a set becomes a list and a long number is rounded. The names in
 //! that buffer still point into the item, though. So a [`Rest`] notes only where its names are, and [`reading`] gives it the stored values
 //! after the parse. In the other direction, it serialises as a mark, which [`writing`] replaces with those values. Outside of these two
-//! functions, it reads and writes nothing.
+//! functions, it reads and writes nothing. It then only remembers that it was parsed, which a put learns from [`with_marks`].
 
 use std::any::type_name;
 use std::cell::RefCell;
@@ -29,14 +29,27 @@ type Fields = Arc<OnceLock<Item>>;
 tokio::task_local! {
     /// The fields that the current parse of an item has found, with the addresses of their names.
     static READ: RefCell<Vec<(Fields, Vec<usize>)>>;
-    /// The fields of the value that is becoming an item. Each mark has its position in this list.
-    static WRITTEN: RefCell<Vec<Fields>>;
+    /// Those of the value that is becoming an item. Each mark has its position in this list.
+    static WRITTEN: RefCell<Vec<Source>>;
+    /// The last value with marks that has become an item.
+    static MARKED: RefCell<Option<Marked>>;
+}
+
+/// Where the struct of a [`Rest`] comes from, unless it is new or has no other fields.
+#[derive(Clone)]
+enum Source {
+    Item(Fields),
+    /// Any other format, which cannot have carried the fields.
+    Json,
 }
 
 /// The stored fields that a nested struct lacks, exactly as they are stored.
 ///
 /// Give it to a struct inside an item that another program, or another version of yours, writes too. The fields then follow the
 /// value when your code edits, moves or copies it, and a new value has none.
+///
+/// JSON does not carry them. But if you put a struct that was parsed from JSON, and its known fields are as they are stored in that
+/// place, it keeps the stored fields. In a list, that holds only if no member has changed. `Rest::default()` always drops them.
 ///
 /// It is read only from items, and written only into items. So a request cannot set these fields, and no response, event or `Debug`
 /// shows them. They do not count in comparisons either.
@@ -65,7 +78,7 @@ tokio::task_local! {
 /// ```
 #[derive(Default, Clone, derive_more::Debug)]
 #[debug("Rest")]
-pub struct Rest(Option<Fields>);
+pub struct Rest(Option<Source>);
 
 impl PartialEq for Rest {
     fn eq(&self, _: &Self) -> bool {
@@ -121,18 +134,17 @@ impl<'de> Visitor<'de> for Names {
                 names.push(name);
             }
         }
-        if names.is_empty() {
-            return Ok(Rest(None));
-        }
         let note = |read: &RefCell<Vec<_>>| {
-            let fields = Fields::default();
-            read.borrow_mut().push((Arc::clone(&fields), names.iter().map(|name| name.as_ptr().addr()).collect()));
-            fields
+            (!names.is_empty()).then(|| {
+                let fields = Fields::default();
+                read.borrow_mut().push((Arc::clone(&fields), names.iter().map(|name| name.as_ptr().addr()).collect()));
+                Source::Item(fields)
+            })
         };
         match READ.try_with(note) {
             // Like a map, it skips no field. So `set` can replace its struct without a stop.
             Err(_) if names.contains(&UNKNOWN_FIELD) => Err(A::Error::custom("the name of a field is NUL")),
-            fields => Ok(Rest(fields.ok())),
+            source => Ok(Rest(source.unwrap_or(Some(Source::Json)))),
         }
     }
 }
@@ -179,10 +191,10 @@ impl Serialize for Rest {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         // A field of an item can be stored as JSON. Serde wraps the serializer of a flattened field, but keeps the type of its errors.
         let is_item = type_name::<S::Error>() == type_name::<serde_dynamo::Error>();
-        let mark = self.0.as_ref().filter(|_| is_item).and_then(|fields| {
-            let note = |written: &RefCell<Vec<Fields>>| {
+        let mark = self.0.as_ref().filter(|_| is_item).and_then(|source| {
+            let note = |written: &RefCell<Vec<Source>>| {
                 let mut written = written.borrow_mut();
-                written.push(Arc::clone(fields));
+                written.push(source.clone());
                 Position(written.len() - 1)
             };
             WRITTEN.try_with(note).ok()
@@ -204,25 +216,85 @@ pub(super) fn writing(serialise: impl FnOnce() -> Option<AttributeValue>) -> Opt
     let (mut value, written) =
         WRITTEN.sync_scope(RefCell::default(), || Some((serialise()?, WRITTEN.with(RefCell::take))))?;
     if !written.is_empty() {
+        _ = MARKED.try_with(|marked| marked.replace(Some(Marked { value: value.clone(), sources: written.clone() })));
         replace_marks(&mut value, &written);
     }
     Some(value)
 }
 
-fn replace_marks(value: &mut AttributeValue, written: &[Fields]) {
+fn replace_marks(value: &mut AttributeValue, written: &[Source]) {
     match value {
         L(members) => members.iter_mut().for_each(|member| replace_marks(member, written)),
         M(own) => {
             own.values_mut().for_each(|value| replace_marks(value, written));
-            let Some(B(position)) = own.get(MARK) else { return };
-            let position = <[u8; _]>::try_from(position.as_ref()).map(usize::from_le_bytes);
-            let Some(rest) = position.ok().and_then(|position| written.get(position)) else { return };
+            let Some(source) = source_of(own, written) else { return };
             own.remove(MARK);
-            // The struct's own fields outrank these.
-            for (name, value) in rest.get().into_iter().flatten() {
-                own.entry(name.clone()).or_insert_with(|| value.clone());
-            }
+            add_fields(own, source);
         }
         _ => {}
+    }
+}
+
+fn source_of<'a>(own: &Item, sources: &'a [Source]) -> Option<&'a Source> {
+    let Some(B(position)) = own.get(MARK) else { return None };
+    sources.get(usize::from_le_bytes(position.as_ref().try_into().ok()?))
+}
+
+fn add_fields(own: &mut Item, source: &Source) {
+    let Source::Item(fields) = source else { return };
+    // The struct's own fields outrank these.
+    for (name, value) in fields.get().into_iter().flatten() {
+        own.entry(name.clone()).or_insert_with(|| value.clone());
+    }
+}
+
+/// A converted value that still has the mark of each [`Rest`] instead of its fields.
+pub(in crate::table) struct Marked {
+    pub(in crate::table) value: AttributeValue,
+    sources: Vec<Source>,
+}
+
+/// Also returns the value that `convert` has converted with its marks, if it has any.
+pub(in crate::table) fn with_marks<T>(convert: impl FnOnce() -> T) -> (T, Option<Marked>) {
+    MARKED.sync_scope(RefCell::default(), || (convert(), MARKED.with(RefCell::take)))
+}
+
+/// The arguments `part` and `own` are parts of the marked value.
+impl Marked {
+    pub(in crate::table) fn has_struct_from_json(&self) -> bool {
+        self.sources.iter().any(|source| matches!(source, Source::Json))
+    }
+
+    pub(in crate::table) fn is_from_json(&self, own: &Item) -> bool {
+        matches!(source_of(own, &self.sources), Some(Source::Json))
+    }
+
+    /// Returns whether a struct at any depth has fields of an item.
+    pub(in crate::table) fn has_stored_fields(&self, part: &AttributeValue) -> bool {
+        match part {
+            L(members) => members.iter().any(|member| self.has_stored_fields(member)),
+            M(own) => {
+                matches!(source_of(own, &self.sources), Some(Source::Item(_)))
+                    || own.values().any(|value| self.has_stored_fields(value))
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns only the fields that the structs know.
+    pub(in crate::table) fn known(&self, part: &AttributeValue) -> AttributeValue {
+        match part {
+            L(members) => L(members.iter().map(|member| self.known(member)).collect()),
+            M(own) => {
+                let known = own.iter().filter(|(name, _)| *name != MARK);
+                M(known.map(|(name, value)| (name.clone(), self.known(value))).collect())
+            }
+            _ => part.clone(),
+        }
+    }
+
+    /// Gives `other` the fields that the struct `own` lacks.
+    pub(in crate::table) fn copy_fields(&self, own: &Item, other: &mut Item) {
+        source_of(own, &self.sources).into_iter().for_each(|source| add_fields(other, source));
     }
 }
