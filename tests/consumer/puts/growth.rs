@@ -169,3 +169,46 @@ fn a_put_parses_its_item_equally_often_with_ten_times_the_lines() {
         |n| json!({"id": n.to_string(), "v": 2, "amount": n * 100 + 50}),
     );
 }
+
+/// A key that is read in any case, as a UUID is.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "String")]
+struct Lowercase(String);
+
+impl From<String> for Lowercase {
+    fn from(text: String) -> Self {
+        Self(text.to_lowercase())
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Calendar {
+    by_time: BTreeMap<Timestamp, usize>,
+    by_id: BTreeMap<Lowercase, usize>,
+    days: Vec<BTreeMap<Timestamp, usize>>,
+}
+
+#[test]
+fn a_put_parses_its_item_equally_often_with_ten_times_the_respelled_keys() {
+    let calendar = |count: usize, more: usize| {
+        let time = |n: usize| format!("2027-01-10T09:{:02}:{:02}.000{}", n / 60, n % 60, ["Z", "+01:00"][n % 2]);
+        nested(json!({
+            "by_time": Value::from_iter((0..count).map(|n| (time(n), n + more))),
+            "by_id": Value::from_iter((0..count).map(|n| (format!("AB-{n}"), n + more))),
+            "days": Value::from_iter((0..count).map(|n| json!({time(n): n + more}))),
+        }))
+    };
+    let change_all = |mut row: Counted<With<Calendar>>| {
+        let Calendar { by_time, by_id, days } = &mut row.0.field;
+        let of_days = days.iter_mut().flat_map(BTreeMap::values_mut);
+        by_time.values_mut().chain(by_id.values_mut()).chain(of_days).for_each(|number| *number += 10_000);
+        items().put(row)
+    };
+    let [small, large] = [30, 300].map(|count| {
+        PARSES.set(0);
+        assert_eq!(run(&calendar(count, 0), change_all), Ok(calendar(count, 10_000)));
+        PARSES.get()
+    });
+    println!("{small} and {large} parses");
+    assert_eq!(small, large);
+}

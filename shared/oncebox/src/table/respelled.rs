@@ -72,9 +72,13 @@ fn row_of(table: &str, key: &Item) -> ItemId {
     ItemId::new(table, &key.iter().map(attribute).collect())
 }
 
-/// Respells the first time of a text, if it has one.
 fn in_one_spelling(value: &AttributeValue) -> Option<String> {
-    let (head, fraction, rest) = split_at_time(value.as_s().ok()?)?;
+    with_one_spelling(value.as_s().ok()?)
+}
+
+/// Respells the first time of a text, if it has one.
+pub(super) fn with_one_spelling(text: &str) -> Option<String> {
+    let (head, fraction, rest) = split_at_time(text)?;
     let (before, seconds) = head.split_at_checked(head.len().checked_sub(UP_TO_SECONDS)?)?;
     let in_utc = |length| {
         let (offset, rest) = rest.split_at_checked(length)?;

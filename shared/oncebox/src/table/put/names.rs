@@ -7,6 +7,7 @@ use aws_sdk_dynamodb::types::AttributeValue::{self, M};
 
 use super::members::{Probe, is_same_content};
 use crate::store::Item;
+use crate::table::respelled::with_one_spelling;
 
 pub(super) enum StoredName {
     /// It gives way to the name of its field, because serde refuses an item that has both.
@@ -39,8 +40,10 @@ impl Names {
         if question.iter().any(BTreeSet::is_empty) {
             return Rc::default();
         }
-        let ask = |question: &_| {
-            let is_map = probe(M(Item::new())) == Some(M(Item::new()));
+        let ask = |question: &[BTreeSet<String>; 2]| {
+            let only_times = question.iter().flatten().all(|name| with_one_spelling(name).is_some());
+            // No field is named like a time. Each of many small maps has other times, and would need a parse of its own.
+            let is_map = only_times || probe(M(Item::new())) == Some(M(Item::new()));
             Rc::new(if is_map { keys(question, stored, probe) } else { aliases(question, stored, read, new, probe) })
         };
         Rc::clone(self.0.entry(question).or_insert_with_key(ask))
@@ -70,10 +73,19 @@ fn with<'a>(map: &Item, values: impl IntoIterator<Item = (&'a str, AttributeValu
     M(changed)
 }
 
+/// Matches the keys that differ only in the spelling of a time, or in case, as UUIDs do. Each other key takes a parse of the item.
 fn keys([only_stored, only_written]: &[BTreeSet<String>; 2], stored: &Item, probe: Probe<'_>) -> Found {
-    let written_as = |key: &String| {
+    let spelling = |key: &str| with_one_spelling(key).unwrap_or_else(|| key.to_lowercase());
+    let mut by_spelling = HashMap::new();
+    for name in only_written {
+        by_spelling.entry(spelling(name)).and_modify(|only| *only = None).or_insert(Some(name));
+    }
+    let ask = |key: &String| {
         let alone = probe(M([(key.clone(), stored.get(key)?.clone())].into()))?;
-        let name = alone.as_m().ok()?.keys().find(|name| only_written.contains(*name))?;
+        alone.as_m().ok()?.keys().find_map(|name| only_written.get(name))
+    };
+    let written_as = |key: &String| {
+        let name = by_spelling.get(&spelling(key)).copied().flatten().or_else(|| ask(key))?;
         Some((name.clone(), StoredName::Key(key.clone())))
     };
     only_stored.iter().filter_map(written_as).collect()
