@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
@@ -32,6 +33,25 @@ async fn file_report(
 async fn count_lines(report: Message<ReportFiled>, app: App) -> Result<Effects, HandlerError> {
     let text = app.bucket.get(&report.object_key).await?;
     Ok(Effects::new().apply(app.totals.item("reports").add("lines", text.lines().count()).or_create()))
+}
+
+async fn write_report(due: Message<ReportDue>, bucket: Bucket) -> Result<Effects, HandlerError> {
+    let text = render(&due);
+    let object_key = format!("{}/{}", due.report_id, hex::encode(Sha256::digest(&text)));
+    bucket.put(&object_key, text).await?;
+    Ok(Effects::new().emit(ReportFiled { report_id: due.report_id.clone(), object_key }))
+}
+
+#[derive(Serialize, Deserialize)]
+struct ReportDue {
+    report_id: String,
+}
+oncebox::event!(ReportDue = "ReportDue", aggregate "Report", id report_id);
+
+/// Returns another text in every attempt, as a report with the current time would.
+fn render(due: &ReportDue) -> String {
+    static ATTEMPTS: AtomicUsize = AtomicUsize::new(0);
+    format!("{}\nattempt {}\n", due.report_id, ATTEMPTS.fetch_add(1, Ordering::Relaxed))
 }
 
 #[derive(Clone)]
@@ -93,4 +113,31 @@ fn a_refused_request_does_not_replace_the_content_of_an_event() {
         shop.settle();
         assert_eq!(shop.item("totals", "reports")["lines"], 3);
     });
+}
+
+#[test]
+fn a_handler_that_runs_again_never_changes_the_object_of_its_event() {
+    let bucket = Bucket::default();
+    let state = bucket.clone();
+    let writer = move |env: &'static Env| env.consumer("reports", state.clone()).on(write_report);
+    let mut has_run_again = false;
+    system(bucket.clone())
+        .function(writer, ["ReportDue"])
+        .crash_at_every_request()
+        .run(|shop| {
+            bucket.0.lock().unwrap().clear();
+            shop.publish(&ReportDue { report_id: "r-1".into() });
+            shop.publish(&ReportDue { report_id: "r-2".into() });
+            shop.settle();
+
+            let (events, objects) = (shop.events::<ReportFiled>(), bucket.0.lock().unwrap().clone());
+            assert_eq!(events.len(), 2);
+            for event in events {
+                let hash = hex::encode(Sha256::digest(&objects[&event.object_key]));
+                assert_eq!(event.object_key, format!("{}/{hash}", event.report_id));
+            }
+            assert_eq!(shop.item("totals", "reports")["lines"], 4);
+            has_run_again |= objects.len() > 2;
+        });
+    assert!(has_run_again);
 }

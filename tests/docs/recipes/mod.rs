@@ -1,5 +1,6 @@
-//! The recipes that have a page each. Their systems have the starter's subscription, which delivers every event.
+//! The short recipes. Their systems have the starter's subscription, which delivers every event.
 
+mod gapless_numbers;
 mod monthly_job;
 mod once_per_order;
 mod pending_payout;
