@@ -59,8 +59,7 @@ enum Source {
 ///
 /// If you read a whole item into a struct with a flattened field, the commit is blocked as `unchecked-read`.
 ///
-/// A value that you construct or parse from JSON has no unknown fields. If a `set` with a JSON value would erase stored
-/// unknown fields, the commit is blocked.
+/// If a `set` with a JSON value would erase stored unknown fields, the commit is blocked.
 ///
 /// # Examples
 /// ```
