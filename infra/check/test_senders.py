@@ -132,7 +132,7 @@ class Senders(unittest.TestCase):
         self.assertEqual(self.lost(with_resources(resources), of_consumer(parameter)), [])
 
     def test_the_queue_denies_a_pipe_without_the_parameter_in_the_documentation(self):
-        page = (STARTER.parents[1] / "docs" / "how-to" / "existing-system.md").read_text()
+        page = (STARTER.parents[1] / "docs" / "how-to" / "deploy.md").read_text()
         parameter, policy = re.search(r"`(Senders: [^`]*)`.*?(  PipeSends:.*?)```", page, re.DOTALL).groups()
         resources = with_resources(PIPE_ROLE + policy.replace("Meters", "ChargeOrder"))
 

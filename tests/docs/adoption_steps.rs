@@ -121,10 +121,34 @@ fn only_a_completed_record_skips_its_event() {
         .then_has("app", "a-1", json!({"cents": 500}));
 }
 
+/// The unit of work that the documentation of `Effects` describes.
+#[test]
+fn a_repository_creates_and_changes_its_entities() {
+    #[derive(Deserialize)]
+    struct Account {
+        cents: u64,
+    }
+    let save = |id: &str, cents: u64| app().item(id).set("cents", cents).or_create();
+    let handler = move |event: Message<Credited>, reads: Reads| async move {
+        let loaded: Option<Account> = reads.get_item(&app(), &event.account).await?;
+        let cents = loaded.map_or(0, |account| account.cents) + event.cents;
+        // The second entity is saved without a load.
+        let writes = vec![save(&event.account, cents), save(event.id(), event.cents)];
+        Ok::<_, HandlerError>(writes.into_iter().fold(Effects::new(), Effects::apply))
+    };
+    given()
+        .function(move |env: &Env| env.consumer("credits", ()).decode(decoder()).on_type("credited", handler))
+        .when(message("e-1"))
+        .when(message("e-2"))
+        .when(message("e-1"))
+        .then_duplicate()
+        .then_has("app", "a-1", json!({"cents": 500}))
+        .then_has("app", "e-2", json!({"cents": 250}));
+}
+
 async fn publish(payment: Payment, outbox: Outbox, (): ()) -> Result<(), Error> {
     let Payment { event_id, account, cents } = payment;
-    let content = format!("{cents} for {account}");
-    let request = IdempotentRequest::new("payments-producer", "bank", &event_id.parse()?, &content);
+    let request = IdempotentRequest::once("payments-producer", format!("credit/{event_id}"));
     match outbox
         .commit(Transaction::new().emit(Credited { account, cents }).idempotent(request))
         .await
@@ -141,16 +165,15 @@ fn a_repeated_invocation_of_the_moved_producer_credits_once() {
         move |env: &'static Env| env.consumer("credits", ()).decode(decoder()).on_type("credited", handler);
     let given = given().put("app", json!({"id": "a-1"}));
     let system = given.system().function(wire, ["credited"]).seeds([0]).crash_at_every_request();
-    let invalid_key = "März, \"Nr. 7\"";
+    let unusual_id = "März, \"Nr. 7\"";
     system.run(|run| {
         let mut invoke = |id: &str, sent_at: u8| -> Result<Value, Error> {
             let payment = json!({"event_id": id, "account": "a-1", "cents": 250, "sent_at": sent_at});
             run.invoke(|env| env.producer((), publish), payment)
         };
-        invoke(invalid_key, 0).unwrap_err();
         for sent_at in 0..2 {
             invoke("p-1", sent_at).unwrap();
-            invoke(&hex::encode(Sha256::digest(invalid_key)), sent_at).unwrap();
+            invoke(unusual_id, sent_at).unwrap();
         }
         run.settle();
         assert_eq!(run.item("app", "a-1")["cents"], 500);

@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use axum::extract::{Path, State};
-use axum::routing::get;
+use axum::response::Response;
+use axum::routing::{get, post};
 use axum::{Json, Router};
-use oncebox::{decode, prelude::*};
-use oncebox_testing::{Given, HttpRequest, SqsMessage, Subscription, System};
-use serde::Deserialize;
+use oncebox::prelude::*;
+use oncebox_testing::{Given, HttpRequest, Subscription, System};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 #[derive(Clone)]
@@ -32,10 +33,11 @@ impl Billing {
     }
 }
 
-#[derive(Deserialize)]
-struct Object {
+#[derive(Serialize, Deserialize)]
+struct PlanChanged {
     id: String,
 }
+oncebox::event!(PlanChanged = "PlanChanged", aggregate "Subscription", id id);
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -43,7 +45,7 @@ struct Stored {
     fetches: u64,
 }
 
-async fn refresh(object: Message<Object>, reads: Reads, app: App) -> Result<Effects, HandlerError> {
+async fn refresh(object: Message<PlanChanged>, reads: Reads, app: App) -> Result<Effects, HandlerError> {
     // Read first, and fetch afterwards.
     let stored: Stored = reads.get_item(&app.subscriptions, &object.id).await?.unwrap_or_default();
     let status = app.billing.fetch_status(&object.id).await?;
@@ -57,12 +59,20 @@ async fn refresh(object: Message<Object>, reads: Reads, app: App) -> Result<Effe
 
 fn subscriptions(env: &Env, billing: Billing) -> impl Function {
     let app = App { subscriptions: env.table("SUBSCRIPTIONS_TABLE", ["id"]), billing };
-    let webhook = decode::json("/billing").id("/id").event_type("/type").time("/created");
-    env.consumer("subscriptions", app)
-        .decode(webhook.subject("/data/object/id").data("/data/object"))
-        .on_type("subscription.created", refresh)
-        .on_type("subscription.updated", refresh)
-        .on_type("subscription.deleted", refresh)
+    env.consumer("subscriptions", app).on(refresh)
+}
+
+/// The route of "Receive a signed webhook", without its signature.
+async fn receive(commit: Commit, Json(notice): Json<Value>) -> Result<Response, ApiError> {
+    let changed = PlanChanged::deserialize(&notice["data"]["object"])?;
+    let commit = commit.key(String::deserialize(&notice["id"])?);
+    Ok(commit
+        .run(async move |_| Ok((Transaction::new().emit(PlanChanged { id: changed.id.clone() }), ())))
+        .await)
+}
+
+fn webhook(env: &Env) -> impl Function {
+    env.router("webhook", Router::new().route("/", post(receive)))
 }
 
 #[test]
@@ -76,14 +86,12 @@ fn a_fetch_that_was_overtaken_is_repeated() {
         let client = billing.clone();
         let system = given
             .system()
-            .function(move |env| subscriptions(env, client.clone()), Subscription::none());
+            .function(move |env| subscriptions(env, client.clone()), Subscription::all());
         system.crash_at_every_request().run(|run| {
             *billing.0.lock().unwrap() = [Some("incomplete"), last].into();
-            let second = run.kit().database().now().as_second();
-            for (id, kind) in [("e-1", "subscription.created"), ("e-2", "subscription.updated")] {
-                let webhook =
-                    json!({ "id": id, "type": kind, "created": second, "data": { "object": { "id": "s-1" } } });
-                run.send("subscriptions", SqsMessage::body(webhook.to_string()));
+            for id in ["e-1", "e-2", "e-1"] {
+                let notice = json!({ "id": id, "data": { "object": { "id": "s-1" } } });
+                run.request(webhook, HttpRequest::post("/", notice));
             }
             run.settle();
             let item = run.item("subscriptions", "s-1");
@@ -99,12 +107,10 @@ fn a_fetch_takes_an_untidy_webhook_and_keeps_the_items_other_attributes() {
     let given = given.put("subscriptions", json!({ "id": "s-1", "status": null, "rate": 0.1 }));
     let system = given
         .system()
-        .function(move |env| subscriptions(env, billing.clone()), Subscription::none());
+        .function(move |env| subscriptions(env, billing.clone()), Subscription::all());
     system.seeds([0]).run(|run| {
-        let time = run.kit().database().now().as_second() as f64 - 0.5;
         let data = json!({ "object": { "id": "s-1", "customer": null, "metadata": { "note": "" } } });
-        let webhook = json!({ "id": "e-1", "type": "subscription.updated", "created": time, "data": data });
-        run.send("subscriptions", SqsMessage::body(webhook.to_string()));
+        run.request(webhook, HttpRequest::post("/", json!({ "id": "e-1", "data": data })));
         run.settle();
         assert_eq!(
             run.items("subscriptions"),

@@ -2,6 +2,15 @@
 //!
 //! The rows have the partition key `audit#{subject}` and no owner, so lists do not contain them. The subject is the partition
 //! key of a message in quarantine, the name of a consumer, `replay#{outbox table}`, `spans#{function}`, or `entity#{id}`.
+//!
+//! # Stored form
+//! The CLI records each action of an operator in a row with the attributes `at`, `user` and `action`. The subject of a
+//! decision in a restore is `restore#{consumer}`. The row of a repair also has the message's `error` and `failed_at`. A
+//! failed repair gets `refused_at` if it has changed nothing, and histories leave it out. Otherwise it gets
+//! `unconfirmed_at`.
+//!
+//! `audit#spans#{function}` records a function's restores. Its `action` is `begun`, `finished` or `abandoned`, a space,
+//! and a value of `RESTORE_SPAN`.
 
 use std::collections::HashSet;
 

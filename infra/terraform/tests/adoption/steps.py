@@ -63,7 +63,7 @@ class Source:
 
 PREPARE, RETRIES = samples("existing-system.md")
 [MODULE] = samples("../../infra/terraform/README.md")
-_, TABLES, OUTBOX, ALARM_TOPIC = blocks(samples("terraform.md")[0])
+_, _, TABLES, OUTBOX, ALARM_TOPIC, _ = blocks(samples("terraform.md")[0])
 
 EXISTING = Source().add((HERE / "existing.tftpl").read_text())
 PREPARED = EXISTING.add(TABLES, (HERE / "prepare.tftpl").read_text(), PREPARE)

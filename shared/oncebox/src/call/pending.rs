@@ -1,3 +1,21 @@
+//! The row of a call that has started.
+//!
+//! # Stored form
+//! | Attribute | Meaning |
+//! |---|---|
+//! | `pk` | The same as in the inbox. |
+//! | `method`, `path`, `headers`, `body` | The request, without credentials. A call through a client has an empty `path`, and its input as `body`. |
+//! | `provider_name` | The name of the provider, if it has one. For a call through a client, `provider` has it too. |
+//! | `idempotency_key`, `key_header`, `provider` | The key that all attempts share, the name of its header, and the scheme and host that received the first request. `key_header` is absent if any request was sent without the key. |
+//! | `operation`, `code`, `url_hash` | The name of the operation, hashes of the executable and the call's closures, and a hash of the provider's URL. Each can be absent. |
+//! | `discarded_at`, `executed` | When an operator discarded the event, and whether a response was stored. Such a row has no request, response or `last_error`. It stays, so that a copy of the event makes no second call. |
+//! | `started_at` | The time of the first attempt. |
+//! | `lease`, `lease_until` | The only delivery that can send the request now, and until when. |
+//! | `last_error` | The error of the last attempt. |
+//! | `response_status`, `response_headers`, `response_body`, `response_truncated` | The response. The first attempt with a key stores it only if its effects fail. |
+//! | `response_kept_headers` | The names of the headers that the call has kept of this response, also if the provider did not send them. Code that reads another header is blocked. A response without this attribute, such as an operator's, passes as it is. |
+//! | `content_hash` | The same as in the inbox. |
+
 use std::sync::Arc;
 
 use aws_sdk_dynamodb::error::BuildError;
@@ -20,7 +38,7 @@ use crate::time::Deadline;
 /// Bytes of the last error that are kept.
 const MAX_ERROR: usize = 512;
 
-/// The attributes of a pending call, which `docs/appendix/formats.md` describes.
+/// The attributes of a pending call.
 mod names {
     /// Partition key: `{consumer}#{event key}`.
     pub(super) const PK: &str = "pk";

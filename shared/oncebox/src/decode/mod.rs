@@ -31,6 +31,50 @@
 //! Source and id identify an event. If you change where a decoder finds them, a copy of an applied event is applied again.
 //! A message without its id is quarantined. The id of the SQS message cannot replace it, because a producer that sends
 //! again gets a new one. A hash of the body cannot either, because two payments can look the same.
+//!
+//! # Records of a stream
+//! An EventBridge pipe can send the records of Kinesis, Kafka or a DynamoDB stream to the queue. Give the decoder the
+//! timestamp of each record. A stream can deliver a record again after its inbox row has expired, and the consumer
+//! needs the timestamp to detect such an old record.
+//!
+//! ```
+//! use oncebox::decode::{self, base64, constant};
+//!
+//! let kinesis = decode::json("/meters")
+//!     .id(base64("/data").at("/eventId"))
+//!     .event_type(constant("Measured"))
+//!     .time("/approximateArrivalTimestamp")
+//!     .data(base64("/data"));
+//! # drop(kinesis);
+//! ```
+//!
+//! A Kafka record has its payload in `/value`, and its time in `/timestamp`. For both Kinesis and Kafka, take the event
+//! id from the payload, because a record gets a new sequence number or offset when its producer retries. For a DynamoDB
+//! stream, use
+//! `.id("/eventID").event_type("/eventName").time("/dynamodb/ApproximateCreationDateTime").data("/dynamodb")`.
+//!
+//! # Accepted forms
+//! The consumer accepts the following forms, and recognises a copy of an event in any of them:
+//!
+//! | Form in a message | The consumer reads it as |
+//! |---|---|
+//! | A byte order mark | Nothing. The mark is ignored. |
+//! | `data_base64` | JSON if the decoded text is JSON, and otherwise a string. A message with binary data is quarantined. |
+//! | Data as a string that holds JSON | The JSON inside the string, unless the handler's type accepts the string itself. |
+//! | `250.0` for an integer in the data | 250. The string `"250"` is accepted only if the field's Rust type can be deserialised from a string. |
+//! | A number as `id` or `subject` | The number's digits, as text. A whole number is read without its decimal places, so `1.0` is the id `1`. Any other number is kept as written, so `1.5` and `1.50` are different ids. |
+//! | A CloudEvent's `sequence` that is a non-numeric string, such as `01JABC` | An event without a sequence. |
+//! | A time without an offset | UTC. But a time counts as malformed if it names a time zone instead of an offset, as in `2027-01-15T08:00:00[Europe/Berlin]` or `Fri, 15 Jan 2027 08:00:00 CET`. |
+//! | A time that is a number with 10, 13, 16 or 19 digits, even in a notation such as `1.69106871717E9` | Seconds, milliseconds, microseconds or nanoseconds since the Unix epoch, respectively. |
+//!
+//! # Limits
+//! | What | Limit | Beyond the limit |
+//! |---|---|---|
+//! | Size of a message, with its attributes | 1 MiB | SQS rejects the message. |
+//! | Events in a message | 50,000 | The message is quarantined before any of its events is handled. |
+//! | Nesting of the data that a handler reads | 127 levels. Fields that the handler's type ignores have no limit. | The message is quarantined. |
+//! | Layers of wrapping around a message, where each layer is an SNS notification or a JSON string | 3 | The message is quarantined. |
+//! | A batch | 10,000 records, and 6 MB | Lambda makes another batch. |
 
 mod decoders;
 mod field;

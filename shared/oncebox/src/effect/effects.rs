@@ -24,6 +24,26 @@ use crate::table::{Action, Actions};
 ///     Ok(Effects::new().apply_or(credit, OnConditionFailed::Permanent("no such account".into())))
 /// }
 /// ```
+///
+/// # Behind a repository trait
+/// To keep business logic that calls a repository trait, implement the trait as a *unit of work*, which collects writes
+/// instead of sending them:
+///
+/// 1. Give the implementation three fields: the handler's `Reads`, your `Table`, and a `Vec` of
+///    `oncebox::dynamodb::Write`.
+/// 2. Implement the trait's `load` method with `reads.get_item(&table, key)`. In its `save` method, push the update
+///    `table.item(key)` to the `Vec` of writes, with a `.set(…)` for each field that is not a key. If `save` also
+///    creates entities, add `.or_create()`.
+/// 3. In the handler, create a new unit of work, and pass it to your business logic. Then return the collected writes
+///    with `writes.into_iter().fold(Effects::new(), Effects::apply)`.
+///
+/// If your logic calls the repository's `save` without an earlier `load` of the item, the write has no guard, and
+/// overwrites the item's values. Do not keep the repository with its collected writes in the consumer's state: a
+/// handler can run several times, and each attempt must start without writes.
+///
+/// Nothing is written before the handler returns, so the repository's `load` does not see an earlier `save` of the same
+/// handler. A transaction can also write each item only once. If your logic loads or saves an entity twice, let the
+/// repository keep the saved entities in a map by their keys, and create one write for each entity at the end.
 #[derive(Default, derive_more::Debug)]
 #[must_use = "effects are committed only if the handler returns them"]
 pub struct Effects {

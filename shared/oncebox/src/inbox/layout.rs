@@ -22,6 +22,11 @@ const ATTRIBUTES: [&str; 5] = [PROCESSED_AT, EVENT_TYPE, CONTENT_HASH, RESPONSE,
 
 /// How inbox rows are stored in a table that has indexes (environment variable `INBOX_LAYOUT`).
 ///
+/// An inbox row has the attributes `event_type`, `content_hash` and `processed_at`, and the sort key `INBOX`. If an
+/// index of the table has one of these attributes as a key, your queries of that index return inbox rows, so choose
+/// [`Prefixed`](Self::Prefixed). If an index has the table's sort key as its partition key, all inbox rows go to one
+/// partition, which can throttle the table, so choose [`Spread`](Self::Spread).
+///
 /// Each layout works beside the next one in this list, so a deployment or a rollback can take one step. Keep
 /// [`Both`](Self::Both) for one inbox window before you go back from [`Spread`](Self::Spread).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

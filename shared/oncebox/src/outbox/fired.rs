@@ -6,6 +6,22 @@
 //! * The *mark* says that a consumer has claimed the event while the row still had its id.
 //!
 //! `engine/claim.rs` has the consumer's part.
+//!
+//! # Stored form
+//! A timer that fires keeps its row, without the event and outside the index. A timer that is due when it is set gets
+//! such a row at once.
+//!
+//! | Row | Attributes |
+//! |---|---|
+//! | A fired timer | `pk`, `sk`, `event_type`, `fired_id` with the id of the event, `fired_at` and `expires_at` |
+//! | The mark of a claim | `pk` is `#claim#{event id}`, and `sk` is `claim`. It also has `expires_at`. |
+//!
+//! The event has the extension `firedtimer`. It is JSON with the event's `id`, the `table` as account, Region and name,
+//! the row's `key`, and `expires` in epoch seconds, which is 90 days after the firing. Both rows expire a day later. A
+//! consumer ignores the extension if it has expired, or names another event or table. An account or a Region that is
+//! unknown matches any other.
+//!
+//! The inbox row of a cancelled event has `"no_writes":true` and `"cancelled":true` in its receipt.
 
 use std::time::Duration;
 

@@ -2,6 +2,24 @@
 //!
 //! The key of the row is the aggregate, the event type and the timer's name. Scheduling is therefore an unconditional put,
 //! and cancelling an unconditional delete. The index `due` orders the rows of each shard by their due time.
+//!
+//! # Stored form
+//! | Attribute | Meaning |
+//! |---|---|
+//! | `pk`, `sk` | `{aggregate type}#{aggregate id}`, and `{event type}#{name}`. A name has 1 to 256 bytes. |
+//! | `due_at` | When the timer fires, at most 100 years after it was scheduled. |
+//! | `due_shard` | 0 to 15, from a hash of the key. A row that cannot be fired moves to shard 16. |
+//! | `event_id` | The id of the event, which is new for each scheduling. The timer's outbox row gets another id as its `sk`, which the relay logs. `trace` and `replay` accept both. |
+//! | `body`, `route`, `event_type`, `region` | As in the outbox. The event's `time` is the due time, and it has no `sequence`. |
+//! | `created_at` | When the timer was scheduled. |
+//! | `problem` | Only in shard 16: why the row cannot be fired. |
+//!
+//! An event's `hops` count the handlers in a row that have led to it, so that a consumer can stop an endless loop. A
+//! timer adds a hop only if it has no delay, or is due less than a second after its cause.
+//!
+//! The event of a timer that was set in the past has two more extensions. `timersetat` is the time of the commit, from
+//! which the event's age counts. `timerchain` has the timer's due time and hops, and the events that its handler emits
+//! inherit this extension.
 
 use aws_sdk_dynamodb::types::{Delete, Put, TransactWriteItem, Update};
 use sha2::{Digest, Sha256};

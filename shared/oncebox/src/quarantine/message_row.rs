@@ -3,6 +3,16 @@
 //! The row is in the quarantine table, because every consumer and every operator can write there. It has no owner, so it is
 //! in no list. Few messages have one: those with several events that need more than one invocation or are quarantined, and
 //! those that an operator has discarded or edited.
+//!
+//! # Stored form
+//! A consumer reads one more row for each redelivered message. Its `pk` is `{consumer}#{SQS message id}` and its `sk`
+//! is `message`. The row does not expire. You can delete it when the message has left the queue.
+//!
+//! | Attribute | Meaning |
+//! |---|---|
+//! | `closed_at` | From then on, a delivery of the message runs no event. |
+//! | `events` | The events in their order: `d120 q1 o79` means 120 done, 1 given up and 79 open. |
+//! | `events_hash`, `next_event` | A hash of their sources and ids, and the position at which the next delivery starts. |
 
 use aws_sdk_dynamodb::error::BuildError;
 use aws_sdk_dynamodb::types::{Put, ReturnValuesOnConditionCheckFailure, TransactWriteItem};

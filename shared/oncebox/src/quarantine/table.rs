@@ -1,3 +1,21 @@
+//! The rows of the quarantine table.
+//!
+//! # Stored form
+//! | Attribute | Meaning |
+//! |---|---|
+//! | `pk`, `sk` | The owner with the event's key, and a hash of the event's content. A body that is not an event has the queue's ARN and the message id instead of a key. |
+//! | `owner` | The consumer, or the function name of the relay or the sweeper. |
+//! | `reason`, `detail` | Why the message is here, and the error. |
+//! | `body`, `body_parts` | The message. A body above 350 KB has more rows: `{sk}#001`, `{sk}#002` and so on. |
+//! | `message_attributes`, `message_attributes_parts` | Optional: the message attributes as JSON. Above 16 KB, they have the rows `{sk}#a000` and so on. |
+//! | `decoded_hash` | The inbox's `content_hash`, if only the consumer can decode the body. |
+//! | `inbox_days` | The consumer's inbox window, if the message has several events, or an event without a time. |
+//! | `undated_since` | When the message first arrived, if it has an event without a time. A redrive sends this time as the message attribute `oncebox.first_arrival`. A message that has ten attributes of its own loses that age in a redrive. |
+//! | `received_from` | The ARN of the queue, or the name of the outbox table. |
+//! | `destinations` | The destinations that have not accepted an outbox row. |
+//! | `event_key`, `event_type`, `aggregate_id`, `message_id`, `message_group`, `traceparent` | Copied from the event and its message. |
+//! | `first_failed_at`, `last_failed_at`, `receive_count` | When the message failed, and how often SQS delivered it. |
+
 use std::sync::Arc;
 
 use aws_sdk_dynamodb::error::BuildError;
@@ -15,7 +33,7 @@ const MAX_DETAIL: usize = 16_384;
 /// Bytes that are kept of every other text.
 const MAX_TEXT: usize = 2048;
 
-/// The attributes of a quarantine row, which `docs/appendix/formats.md` describes.
+/// The attributes of a quarantine row.
 pub(super) mod names {
     /// Partition key: `{owner}#{event key}`, or `{owner}#{received_from}#{message id}`.
     pub(in crate::quarantine) const PK: &str = "pk";
