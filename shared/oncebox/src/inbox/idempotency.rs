@@ -43,7 +43,7 @@ const OWN_KEYS: &str = "%key";
 /// The value of an `Idempotency-Key` header.
 ///
 /// The header is a quoted string of up to 255 ASCII characters (IETF draft-ietf-httpapi-idempotency-key-header). Many
-/// clients omit the quotes, so a single word without quotes is accepted too.
+/// clients omit the quotes, so a single word without quotes is accepted too, unless it has `"`, `,`, `;` or `\`.
 ///
 /// # Examples
 /// ```
