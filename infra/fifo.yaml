@@ -149,7 +149,7 @@ Resources:
             BatchSize: 100
             FunctionResponseTypes: [ReportBatchItemFailures]
             # Other routes need a relay of their own, because a FIFO topic that is down stops this one. Every relay with a FIFO
-            # route needs all heads, which have the order of the commits of a producer with OUTBOX_FORMAT=10.
+            # route needs all heads, which have the order of the commits.
             FilterCriteria:
               Filters:
                 - Pattern: '{"eventName":["INSERT"],"dynamodb":{"NewImage":{"route":{"S":["Order"]}}}}'

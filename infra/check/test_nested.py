@@ -22,7 +22,7 @@ def check(file: Path, all_rules: bool = False) -> list[tuple[str, str, str]]:
     """The rule, the resource in this file, and the message of each problem. By default, without the rules that are newer than SEPARATE."""
     template = Template(str(file), decode(str(file))[0], ["us-east-1"])
     template.transform()
-    rules = [rule for rule in RULES if all_rules or rule.id not in ("W9130", "W9131", "W9133", "W9144")]
+    rules = [rule for rule in RULES if all_rules or rule.id not in ("W9130", "W9131", "W9133")]
     return [(rule.id, match.path[1], match.message) for rule in rules for match in rule.match(template)]
 
 

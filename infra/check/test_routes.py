@@ -66,7 +66,6 @@ class Order(unittest.TestCase):
     def test_the_starter_of_an_earlier_release_is_told_what_to_add(self) -> None:
         (file := starter(self)).write_text(SEPARATE.read_text())
         expected = {("W9131", "PlaceOrderFunction"), ("W9131", "Outbox"), ("W9133", "PlaceOrderFunction")}
-        expected.add(("W9144", "PlaceOrderFunction"))
         self.assertEqual({each[:2] for each in check(file)}, expected)
 
     def test_a_consumer_that_is_not_listed_is_found(self) -> None:

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::fixture::{FIFO, Fixture, ROUTES, STANDARD};
 
 fn outbox(fixture: &Fixture) -> Outbox {
-    let outbox = Outbox::new(fixture.database.clone(), "outbox", "/test");
+    let outbox = Outbox::new(fixture.database.clone(), "outbox", "/test").format(oncebox::outbox::Format::V10);
     outbox.publish_directly(Arc::new(fixture.publisher.clone()), ROUTES.parse().unwrap())
 }
 

@@ -106,7 +106,8 @@ async fn the_types_in_a_row_of_another_language_change_only_if_sns_would_not_tak
 #[tokio::test(start_paused = true)]
 async fn a_control_character_that_sqs_rejects_fails_no_commit_for_a_topic() {
     for (route, is_accepted) in [("Both", true), ("TopicAndQueue", false)] {
-        let outbox = Outbox::new(Fixture::new().database, "outbox", "/test").routes(ROUTES.parse().unwrap());
+        let outbox =
+            Outbox::new(Fixture::new().database, "outbox", "/test").routes(ROUTES.parse().unwrap()).format(Format::V10);
         let result = outbox.commit(Transaction::new().emit(paid().attribute("tenant", "a\u{b}").route(route))).await;
         assert_eq!(result.is_ok(), is_accepted, "{result:?}");
     }

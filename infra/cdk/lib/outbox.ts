@@ -100,13 +100,6 @@ export interface OutboxProps {
   readonly timers?: boolean;
 
   /**
-   * What the functions that write events may store (`OUTBOX_FORMAT`). Choose 9 only before a rollback to oncebox 0.3. FIFO destinations
-   * can then get the events of overlapping commits in either order, and a timer that has fired can no longer be cancelled.
-   * @default 10
-   */
-  readonly format?: 9 | 10;
-
-  /**
    * The ARNs of the roles that can send to the topics and queues of the routes, besides the outboxes of this app and the roles of
    * `grantOperate`. The policies of these topics and queues deny sending to all other roles and users. AWS services such as SNS can
    * still send to the queues. If a destination is in another stack, the sending roles of this stack get fixed names. An imported topic or
@@ -130,6 +123,8 @@ export interface OutboxProps {
 }
 
 const KIB = 1024;
+/** The value of `OUTBOX_FORMAT`, which says that the stack has the filter for heads and the permissions for timers. */
+const FORMAT = '10';
 
 /** Deletes published rows, or marks them where rows are kept, and stores which destinations have accepted a row. */
 const CHANGE_PUBLISHED = ['BatchWriteItem', 'UpdateItem'];
@@ -181,7 +176,6 @@ export class Outbox extends Construct {
   /** The setting of every function that publishes, if published rows are kept. */
   private readonly keepDays: string | undefined;
   /** The setting of every function that writes events. */
-  private readonly format: string;
   /** Positions of stream records that were given up, whose rows are still in the outbox until the sweeper publishes them. */
   private readonly failures: sqs.Queue;
   /** The functions that send to the destinations: relay, sweeper, and producers that publish directly. */
@@ -196,7 +190,6 @@ export class Outbox extends Construct {
     requireProps(this, props, 'keepDays', 'senders', 'alarmTopic');
     this.alarmTopic = props.alarmTopic === 'none' ? undefined : props.alarmTopic;
     this.routes = props.routes;
-    this.format = String(props.format ?? 10);
     this.checkRoutes();
     this.checkRouteSettings();
     const keepDays = (this.keepDays = this.checkKeepDays(props.keepDays));
@@ -262,7 +255,7 @@ export class Outbox extends Construct {
     this.producers.push(to);
     if (!(producer instanceof Consumer)) watchMistakes(to, this.alarmTopic);
     to.addEnvironment('OUTBOX_TABLE', this.table.tableName);
-    to.addEnvironment('OUTBOX_FORMAT', this.format);
+    to.addEnvironment('OUTBOX_FORMAT', FORMAT);
     to.addEnvironment('EVENT_SOURCE', options.source ?? name);
     // With the routes, the producer refuses an event that a destination would refuse later.
     to.addEnvironment('ROUTES', this.routesJson());
@@ -588,7 +581,7 @@ export class Outbox extends Construct {
         ...props.functionOptions?.environment,
         SWEEP: 'timers',
         OUTBOX_TABLE: this.table.tableName,
-        OUTBOX_FORMAT: this.format,
+        OUTBOX_FORMAT: FORMAT,
         TIMERS_TABLE: timers.tableName,
         // An event with a FIFO destination needs a head.
         ROUTES: this.routesJson(),

@@ -6,7 +6,7 @@ from .rule import Problems, rule
 from .system import System
 
 
-@rule("W9144", "A function that writes events must store format 10")
+@rule("W9144", "A function with timers or a FIFO route needs format 10")
 def outbox_format(system: System) -> Problems:
     """A function in another language writes its rows itself."""
     firing = system.firing_functions()
@@ -17,9 +17,10 @@ def outbox_format(system: System) -> Problems:
             continue
         relays = [each.function for each in system.relays() if system.name(system.settings(each.function)["OUTBOX_TABLE"]) == outbox]
         if not has_format_10(system, name):
-            yield path, (
-                "without OUTBOX_FORMAT=10, a FIFO destination can get the events of overlapping commits out of order, and a cancelled "
-                "timer can still take effect; take the steps of version 0.4.0 in the changelog"
-            )
+            if system.value(system.settings(name).get("TIMERS_TABLE")) or has_fifo_route(system, name):
+                yield path, (
+                    "without OUTBOX_FORMAT=10, a function with timers or a FIFO route does not start; "
+                    "take the steps of version 0.4.0 in the changelog"
+                )
         elif name in firing and "ROUTES" not in system.settings(name) and any(has_fifo_route(system, each) for each in relays):
             yield path, "without the ROUTES of the sweeper, the event of a timer can reach a FIFO destination out of order"

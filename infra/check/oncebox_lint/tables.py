@@ -103,7 +103,7 @@ def _uses(system: System) -> list[tuple[str, Json, Use]]:
         settings = system.settings(function)
         partition, sort, ttl = (system.value(settings.get(f"INBOX_{each}")) for each in ("PARTITION_KEY", "SORT_KEY", "TTL_ATTRIBUTE"))
         keeps_rows = system.setting(function, "OUTBOX_KEEP_DAYS", 0) > 0
-        keeps_fired = function in system.firing_functions() and system.setting(function, "OUTBOX_FORMAT", 9) >= 10
+        keeps_fired = function in system.firing_functions()
         for use in (
             Use("INBOX_TABLE", [partition or "pk", *([sort] if sort else [])], ttl=ttl or "expires_at"),
             Use("OUTBOX_TABLE", ["pk", "sk"], *(("pending", "expires_at") if keeps_rows else ())),

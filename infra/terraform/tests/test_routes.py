@@ -35,6 +35,7 @@ module "ledger" {
   function  = aws_lambda_function.ledger
   shared    = module.outbox.shared
   outbox    = module.outbox.table
+  timers    = null
   emits     = ["Parcel"]
   subscribe = false
   senders   = module.outbox.publisher_roles
@@ -56,6 +57,7 @@ resource "aws_cloudwatch_event_bus" "partners" { name = "partners" }
 module "alone" {
   source           = "./modules/consumer"
   name             = "alone"
+  timers           = null
   create_log_group = false
   subscribe        = false
   sender_rules     = ["arn:aws:events:us-east-1:000000000000:rule/partners/parcels"]

@@ -72,13 +72,6 @@ Parameters:
     Description: Whether the events of each aggregate reach every consumer in order, through a FIFO topic.
     Default: 'false'
     AllowedValues: ['true', 'false']
-  Format:
-    Type: String
-    Description: >-
-      The output Format, for OUTBOX_FORMAT. Choose 9 only before a rollback to oncebox 0.3. FIFO destinations can then get the events of
-      overlapping commits in either order, and a timer that has fired can no longer be cancelled.
-    Default: '10'
-    AllowedValues: ['9', '10']
   KmsKey:
     Type: String
     Description: The ARN of your own key for tables, topic and queues. Its policy must allow SNS to use it, or consumers get no event.
@@ -436,7 +429,7 @@ Resources:
           SWEEP: timers
           METRICS_NAMESPACE: !Ref Stack
           OUTBOX_TABLE: !Ref OutboxTable
-          OUTBOX_FORMAT: !Ref Format
+          OUTBOX_FORMAT: '10'
           TIMERS_TABLE: !Ref TimersTable
           ROUTES: !Join
             - ''
@@ -594,7 +587,7 @@ Resources:
 Outputs:
   Table: { Value: !Ref OutboxTable, Description: For OUTBOX_TABLE of a producer. }
   TableArn: { Value: !GetAtt OutboxTable.Arn, Description: A producer needs dynamodb:PutItem on it. }
-  Format: { Value: !Ref Format, Description: "For OUTBOX_FORMAT of a producer, which then changes only after the relay's filter." }
+  Format: { Value: '10', Description: "For OUTBOX_FORMAT of a producer, which then changes only after the relay's filter." }
   TimersTable: { Value: !If [HasTimers, !Ref TimersTable, ''], Description: For TIMERS_TABLE of producers and consumers. It is empty without Timers. }
   Routes:
     Value: !Join

@@ -21,7 +21,7 @@ fn producer(given: Given) {
 
 /// Returns why the function does not start with these settings.
 fn refusal(start: fn(Given), settings: &[(&str, &str)]) -> Option<String> {
-    let given = settings.iter().fold(Given::new(), |given, (name, value)| given.setting(*name, *value));
+    let given = settings.iter().fold(Given::new(), |given, (name, value)| given.setting(name, *value));
     catch_unwind(AssertUnwindSafe(|| start(given))).err().map(|panic| *panic.downcast().unwrap())
 }
 

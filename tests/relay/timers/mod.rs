@@ -46,6 +46,13 @@ fn event_of(row: &Item) -> Envelope {
     Envelope::parse(row["body"].as_s().unwrap()).unwrap()
 }
 
+/// Returns the body of a fired event as it was while its timer waited.
+fn before_firing(body: &str) -> String {
+    let event = Envelope::parse(body).unwrap();
+    let timer = serde_json::to_string(event.extensions.get("firedtimer").unwrap()).unwrap();
+    body.replace(&format!(r#""firedtimer":{timer},"#), "")
+}
+
 #[derive(Clone)]
 struct World {
     memory: MemoryStore,
@@ -85,7 +92,7 @@ impl World {
     }
 
     fn waiting(&self) -> usize {
-        self.memory.items("timers").iter().filter(|row| row.contains_key("body")).count()
+        self.memory.items("timers").iter().filter(|row| row.contains_key("due_at")).count()
     }
 
     /// Returns the notes of the events in the outbox.

@@ -15,7 +15,7 @@ use oncebox_testing::{Fault, MemoryPublisher, Operation, database};
 use oncebox_tests::{Dynoxide, dynamo_client};
 use tokio::time::sleep;
 
-use super::{DAY, MINUTE, SECOND, World, ended, event_of, firing_on, unpaid};
+use super::{DAY, MINUTE, SECOND, World, before_firing, ended, event_of, firing_on, unpaid};
 
 async fn all(timers: &Timers, limit: usize) -> Vec<Timer> {
     let mut page = timers.list(None, limit).await.unwrap();
@@ -60,7 +60,10 @@ async fn a_timer_that_is_fired_now_keeps_its_event_and_gets_the_present_time() {
     assert!(world.timers().fire_now(&timer, world.deadline()).await.unwrap());
     world.run().await;
     let row = world.memory.items("outbox").remove(0);
-    assert_eq!(row["body"].as_s().unwrap(), &timer.body.replace("2027-08-03T08:00:00Z", "2027-01-15T08:01:00Z"));
+    assert_eq!(
+        before_firing(row["body"].as_s().unwrap()),
+        timer.body.replace("2027-08-03T08:00:00Z", "2027-01-15T08:01:00Z")
+    );
     assert_eq!(event_of(&row).id, timer.event_id);
 }
 
@@ -162,7 +165,11 @@ async fn a_fired_timer_is_replayed_by_the_id_of_its_event_or_of_its_row() {
         for aggregate in [None, Some(timer.aggregate.clone())] {
             let selection = Selection { aggregate, event_id: Some(id.clone()), ..Selection::default() };
             let found = replay.find(&selection, None).await.unwrap().0;
-            assert_eq!(found.iter().map(|event| &event.body).collect::<Vec<_>>(), [&timer.body], "{selection:?}");
+            assert_eq!(
+                found.iter().map(|event| before_firing(&event.body)).collect::<Vec<_>>(),
+                [timer.body.as_str()],
+                "{selection:?}"
+            );
             assert_eq!(replay.rows(&selection, None, MINUTE).await.unwrap().published, 1);
         }
     }

@@ -12,7 +12,7 @@ use oncebox::relay::Sweeper;
 use oncebox_testing::{Fault, MemoryPublisher, Operation, item, number, text};
 use tokio::time::sleep;
 
-use super::{DAY, HoldEnded, MINUTE, SECOND, World, ended, event_of, unpaid};
+use super::{DAY, HoldEnded, MINUTE, SECOND, World, before_firing, ended, event_of, unpaid};
 
 #[tokio::test(start_paused = true)]
 async fn a_timer_has_these_attributes() {
@@ -158,7 +158,8 @@ async fn a_fired_timer_waits_for_its_route_and_is_then_published_and_kept() {
         assert_eq!(sweeper.sweep(world.deadline()).await.unwrap().published, published);
     }
     let kept = world.memory.items("outbox").remove(0);
-    assert_eq!((&kept["body"], kept.contains_key("published_at")), (&scheduled["body"], true));
+    assert_eq!(&before_firing(kept["body"].as_s().unwrap()), scheduled["body"].as_s().unwrap());
+    assert!(kept.contains_key("published_at"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! Names the functions that write events without format 10. These are warnings, because an upgrade and a rollback pass through them.
+//! Names the functions whose timers or FIFO routes lack a setting.
 
 use super::doctor::Doctor;
 use crate::deployment::system::{Function, Setting};
@@ -14,7 +14,8 @@ impl Doctor<'_> {
                 && !function.is_other_language
                 && publishers.iter().all(|publisher| publisher.name != function.name)
         });
-        let (current, old): (Vec<&Function>, Vec<_>) = writers.partition(|function| function.has_format_10());
+        let (current, mut old): (Vec<&Function>, Vec<_>) = writers.partition(|function| function.has_format_10());
+        old.retain(|function| function.setting(Setting::TimersTable).is_some() || function.has_fifo_route());
 
         if !old.is_empty() {
             let names = Vec::from_iter(old.iter().map(|function| function.name.as_str())).join(", ");
@@ -22,7 +23,7 @@ impl Doctor<'_> {
                 "outbox-format",
                 outbox,
                 format!("OUTBOX_FORMAT is not 10 for {names}"),
-                "a FIFO destination can get the events of overlapping commits out of order, and a cancelled timer can still take effect",
+                "with timers or a FIFO route, it does not start, and before 0.5.0 it can swap events and apply cancelled timers",
                 "take the steps of version 0.4.0 in the changelog",
             );
         }

@@ -53,7 +53,7 @@ impl Doctor<'_> {
             if table.ttl.as_deref().is_some_and(|attribute| attribute != "expires_at") {
                 let cost = "timers can disappear before they fire";
                 self.report("unexpected-ttl", name, "its rows expire", cost, "use the TTL attribute expires_at");
-            } else if users().any(|user| user.fires_timers() && user.setting(Setting::OutboxFormat) == Some("10")) {
+            } else if users().any(|user| user.fires_timers()) {
                 self.check_ttl(name, "expires_at", "timers-ttl", "fired timers are kept and paid for without end");
             }
         }

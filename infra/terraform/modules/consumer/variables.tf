@@ -172,9 +172,8 @@ variable "outbox" {
 }
 
 variable "timers" {
-  description = "The output `table` of the module `timers`, if the service has timers. Without it, the consumer also applies the events of timers that were cancelled after they had fired."
+  description = "The output `table` of the module `timers`, or `null` if the service has no timers. Without the table, the consumer also applies the events of timers that were cancelled after they had fired."
   type        = object({ name = string, arn = string })
-  default     = null
 }
 
 variable "makes_calls" {

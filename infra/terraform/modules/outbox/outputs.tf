@@ -13,7 +13,7 @@ output "shared" {
 
 output "table" {
   description = "For the variable `outbox` of whatever writes events. It is available only when all `subscriptions` exist, and the relay has its filter."
-  value       = { name = aws_dynamodb_table.outbox.name, arn = aws_dynamodb_table.outbox.arn, routes = local.routes, format = var.format }
+  value       = { name = aws_dynamodb_table.outbox.name, arn = aws_dynamodb_table.outbox.arn, routes = local.routes, format = 10 }
 
   depends_on = [var.subscriptions, aws_lambda_event_source_mapping.relay]
 }

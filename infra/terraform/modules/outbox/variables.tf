@@ -22,18 +22,6 @@ variable "subscriptions" {
   }
 }
 
-variable "format" {
-  description = "What the functions that write events may store (`OUTBOX_FORMAT`). Choose 9 only before a rollback to oncebox 0.3. FIFO destinations can then get the events of overlapping commits in either order, and a timer that has fired can no longer be cancelled."
-  type        = number
-  default     = 10
-  nullable    = false
-
-  validation {
-    condition     = contains([9, 10], var.format)
-    error_message = "format must be 10, or 9 before a rollback to oncebox 0.3."
-  }
-}
-
 variable "routes" {
   description = <<-EOT
     The destinations of each aggregate type (`Order`), event type (`Order/OrderShipped`) or of all other events (`*`). A destination is
