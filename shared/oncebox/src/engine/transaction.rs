@@ -73,6 +73,7 @@ impl Committer {
         commit.set_time = Some(Receipt::set_time);
         if let Some(outbox) = self.outbox.as_ref().filter(|_| !rows.is_empty()) {
             commit.share_heads(|address| outbox.heads().at(address), Head::join);
+            commit.number_rows = Some(Head::number_rows);
         }
         if !countdowns.is_empty() {
             let countdowns = countdowns.clone();

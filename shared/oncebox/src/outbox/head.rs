@@ -128,6 +128,23 @@ impl Head {
         Some(joined)
     }
 
+    /// Numbers the rows of a shared transaction as its heads list them. Each commit has counted only its own rows, and the ids of
+    /// commits that began in the same millisecond have no order.
+    pub(crate) fn number_rows(actions: &mut [TransactWriteItem]) {
+        let mut positions = BTreeMap::new();
+        for put in actions.iter().filter_map(|action| action.put.as_ref()).filter(|put| Self::is(&put.item)) {
+            let Ok(Self { rows, .. }) = Self::read(&put.item) else { continue };
+            let Some(first) = rows.first() else { continue };
+            positions.extend(rows.iter().enumerate().map(|(index, row)| (row.sk.clone(), position(&first.sk, index))));
+        }
+        for put in actions.iter_mut().filter_map(|action| action.put.as_mut()) {
+            let position = put.item.string(names::SK).and_then(|sk| positions.get(&*sk));
+            if let Some((stored, position)) = put.item.get_mut(names::COMMIT_POSITION).zip(position) {
+                *stored = string(position);
+            }
+        }
+    }
+
     fn item(&self, now: Timestamp) -> Result<Item, String> {
         let rows = serde_json::to_string(&self.rows).map_err(|error| error.to_string())?;
         let attributes = [

@@ -30,7 +30,7 @@ pub(crate) mod names {
     /// The addresses of the destinations that have accepted the event. Only rows that not every destination accepted
     /// have it.
     pub(crate) const ACCEPTED: &str = "accepted";
-    /// On a row that a head lists: the sort key of the first such row of its commit and aggregate, and its own index among them.
+    /// On a row that a head lists: the sort key of the first such row of its transaction and aggregate, and its own index among them.
     pub(crate) const COMMIT_POSITION: &str = "commit_position";
     /// The sequence number of the row's stream record, padded to 40 digits, which is more than a number can have. A row that a head
     /// lists has the number of the head's record, and its index there.

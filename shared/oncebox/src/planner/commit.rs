@@ -48,6 +48,8 @@ pub(crate) struct PendingCommit {
     pub(crate) restart_timers: Option<RestartTimers>,
     /// Joins its heads with those of the earlier members of a group.
     pub(super) join: Option<Join>,
+    /// Gives the outbox rows of a shared transaction the order of its joined heads.
+    pub(crate) number_rows: Option<fn(&mut [TransactWriteItem])>,
 }
 
 pub(super) fn has_condition(action: &TransactWriteItem) -> bool {

@@ -202,6 +202,9 @@ impl Group {
                 NetWrite::Timer(action) => TransactWriteItem::clone(action),
             });
         }
+        if let Some(number_rows) = self.members.iter().find_map(|member| member.commit.number_rows) {
+            number_rows(&mut actions);
+        }
         Some(actions)
     }
 

@@ -21,7 +21,7 @@ pub struct Config {
     pub routes: Routes,
     /// `OUTBOX_KEEP_DAYS`, default 0: how long published rows are kept.
     pub keep_days: u16,
-    /// `SWEEP_AFTER_SECONDS`, default 300: the age at which the sweeper publishes a row.
+    /// `SWEEP_AFTER_SECONDS`, default 300: the age at which the sweeper publishes a row. 0 is only for a sweeper without a relay.
     pub sweep_after: Duration,
     /// `AWS_REGION`, which Lambda sets. The sweeper leaves rows of other Regions to the sweepers there.
     pub region: Option<String>,

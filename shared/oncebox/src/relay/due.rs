@@ -6,10 +6,11 @@
 //!
 //! That read can miss a row because it is published already, or because DynamoDB is still applying it. So a listed row is gone only
 //! if a read misses it after DynamoDB has accepted its key in `TransactGetItems`. If the relay cannot find out, Lambda must deliver
-//! the head again, and the later rows of its aggregate wait.
+//! the head again, and the later rows of its aggregate wait. The same holds for the rows that exceed [`MAX_READ_BYTES`].
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -29,6 +30,9 @@ use crate::time::Deadline;
 const READ_AFTER: Duration = Duration::from_secs(2);
 /// Reads that are sent at the same time.
 const CONCURRENT_READS: usize = 32;
+/// No further row that the batch lacks is read once those rows have so many bytes. A transaction has at most 4 MB, so each
+/// delivery reads at least one head's rows.
+const MAX_READ_BYTES: usize = 8 * 1024 * 1024;
 
 /// What a batch asks the relay to do.
 #[derive(Default)]
@@ -84,7 +88,8 @@ impl<'a> DueRows<'a> {
         let now = table.database.now();
         let may_be_published = |row: &Row| row.is_direct || row.age(now).is_none_or(|age| age >= READ_AFTER);
         let reads = named.iter().enumerate().filter(|(_, row)| row.inserted.is_none_or(may_be_published));
-        let reads = reads.map(|(index, row)| async move { (index, row.read(table, deadline.halfway(now)).await) });
+        let (deadline, bytes) = (deadline.halfway(now), &AtomicUsize::new(0));
+        let reads = reads.map(|(index, row)| async move { (index, row.read_within(bytes, table, deadline).await) });
         let mut stored: BTreeMap<usize, StoredRow> = send_all(reads, CONCURRENT_READS).await.into_iter().collect();
 
         let mut held_back = HashSet::new();
@@ -178,6 +183,18 @@ impl<'a> DueRows<'a> {
 }
 
 impl NamedRow<'_> {
+    /// Reads the row, unless the batch lacks it and `bytes` of such rows are too many already.
+    async fn read_within(&self, bytes: &AtomicUsize, table: &OutboxTable, deadline: Deadline) -> StoredRow {
+        if self.inserted.is_none() && bytes.load(Ordering::Relaxed) >= MAX_READ_BYTES {
+            return StoredRow::Unknown("the earlier rows fill this invocation, so the next one continues".to_owned());
+        }
+        let stored = self.read(table, deadline).await;
+        if let (StoredRow::Unpublished(row), None) = (&stored, self.inserted) {
+            bytes.fetch_add(row.body.len(), Ordering::Relaxed);
+        }
+        stored
+    }
+
     async fn read(&self, table: &OutboxTable, deadline: Deadline) -> StoredRow {
         let database = &table.database;
         if let Some(row) = self.inserted.filter(|row| row.is_direct) {
@@ -185,10 +202,27 @@ impl NamedRow<'_> {
             let age = row.age(database.now()).unwrap_or(DIRECT_TIME);
             tokio::time::sleep(DIRECT_TIME.saturating_sub(age)).await;
         }
-        match tokio::time::timeout(deadline.remaining(database.now()), self.get(table)).await {
+        match tokio::time::timeout(deadline.remaining(database.now()), self.get_retrying(table, deadline)).await {
             Ok(Ok(stored)) => stored,
             Ok(Err(error)) => StoredRow::Unknown(redacted_message(&error)),
             Err(_elapsed) => StoredRow::Unknown("DynamoDB did not respond in time".to_owned()),
+        }
+    }
+
+    /// Retries the read of a row that the batch lacks, because a redelivery would repeat the reads of all rows.
+    async fn get_retrying(&self, table: &OutboxTable, deadline: Deadline) -> Result<StoredRow, StoreError> {
+        let mut attempt = 0_u32;
+        loop {
+            let error = match self.get(table).await {
+                Err(error) if self.inserted.is_none() && !error.needs_a_change() => error,
+                result => return result,
+            };
+            let wait = table.database.backoff.delay(attempt);
+            if wait >= deadline.remaining(table.database.now()) {
+                return Err(error);
+            }
+            tokio::time::sleep(wait).await;
+            attempt = attempt.saturating_add(1);
         }
     }
 

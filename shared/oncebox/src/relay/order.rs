@@ -20,12 +20,12 @@ pub(super) struct Rank {
 }
 
 impl Rank {
-    /// `is_from_head` says that the relay has just received the row from its head.
-    pub(super) fn of(row: &Row, is_from_head: bool) -> Self {
+    /// `follows_head` says that the relay has just received the row from its head, or that the row waits for that.
+    pub(super) fn of(row: &Row, follows_head: bool) -> Self {
         Self {
             numbered: row.sequence.map(|sequence| Numbered { sequence, time: row.written_at() }),
             commit_position: row.commit_position.clone(),
-            is_estimated: !is_from_head && row.stream_position.as_deref().and_then(split_position).is_none(),
+            is_estimated: !follows_head && row.stream_position.as_deref().and_then(split_position).is_none(),
         }
     }
 }

@@ -115,6 +115,10 @@ impl<'a> Publication<'a> {
         self.destinations.iter().any(Destination::is_fifo)
     }
 
+    pub(super) fn lacks_fifo(&self) -> bool {
+        self.missing_fifo().next().is_some()
+    }
+
     /// Returns the FIFO destinations that have not accepted the row.
     pub(super) fn missing_fifo(&self) -> impl Iterator<Item = &'a Destination> {
         let missing =
@@ -127,6 +131,24 @@ impl<'a> Publication<'a> {
         let place = self.place.filter(|_| self.row.stream_position.is_none())?;
         let record = format!("{:0>40}", place.sequence_number?);
         Some(place.in_head.map(|index| head::position(&record, index)).unwrap_or(record))
+    }
+
+    /// Returns the position that a replay to a FIFO destination needs, if it is not stored yet. While such a destination lacks the
+    /// row, it has none, because the rows that wait must get their positions in order.
+    pub(super) fn position_for_replays(&self) -> Option<String> {
+        let is_needed = self.is_from_head() || self.row.sequence.is_none() && self.has_fifo();
+        self.new_stream_position().filter(|_| is_needed && !self.lacks_fifo())
+    }
+
+    /// Returns whether a head lists the row, and the row does not say where that head is in the stream.
+    pub(super) fn is_ordered_only_by_stream(&self) -> bool {
+        self.row.commit_position.is_some() && self.row.stream_position.is_none()
+    }
+
+    /// Returns whether the sweeper would wait for the relay, unless the relay records the row's result now. If a FIFO destination
+    /// lacks the row, Lambda delivers its record again anyway.
+    pub(super) fn must_be_recorded(&self) -> bool {
+        self.place.is_some() && self.is_ordered_only_by_stream() && !self.lacks_fifo()
     }
 
     /// Returns whether the relay has received the row from its head, and so in the order of the commits.

@@ -1,18 +1,22 @@
 //! Sends the deletes and updates of outbox rows.
 //!
 //! A few throttled rows must not hold up their shard, so the sweeper publishes them again. If the whole table is throttled,
-//! that would add to its load, so the relay waits.
+//! that would add to its load, so the relay waits. It also waits for the [`RequiredRows`].
 
 use std::borrow::Cow;
+use std::collections::HashSet;
+use std::sync::Mutex;
 
 use aws_sdk_dynamodb::error::BuildError;
 use aws_sdk_dynamodb::types::Update;
 use futures::future;
 
 use super::sender::send_all;
-use crate::dynamodb::{Database, Item};
-use crate::outbox::Head;
+use crate::dynamodb::{Database, Item, WriteError};
+use crate::outbox::{Head, Row, names};
 use crate::store::attempts::FEW_REFUSALS;
+use crate::store::attributes::Attributes;
+use crate::sync::lock;
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
 
@@ -43,11 +47,37 @@ impl RowChanges {
     }
 }
 
+/// The rows whose result the relay has yet to record, because the sweeper would otherwise leave them to the relay for a day.
+///
+/// A row leaves this set when DynamoDB applies its change, or refuses it for a reason that no retry ends.
+#[derive(Default)]
+pub(super) struct RequiredRows(Mutex<HashSet<(String, String)>>);
+
+impl RequiredRows {
+    pub(super) fn add(&self, row: &Row) {
+        lock(&self.0).insert(Self::id(&row.key()));
+    }
+
+    pub(super) fn contains(&self, key: &Item) -> bool {
+        lock(&self.0).contains(&Self::id(key))
+    }
+
+    fn remove(&self, key: &Item) {
+        lock(&self.0).remove(&Self::id(key));
+    }
+
+    fn id(key: &Item) -> (String, String) {
+        let part = |name| key.string(name).unwrap_or_default().into_owned();
+        (part(names::PK), part(names::SK))
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(super) struct RowWriter<'a> {
     pub(super) database: &'a Database,
     pub(super) table: &'a str,
     pub(super) deadline: Deadline,
+    pub(super) required: Option<&'a RequiredRows>,
 }
 
 impl RowWriter<'_> {
@@ -82,20 +112,25 @@ impl RowWriter<'_> {
         let (mut keys, mut attempts) = (Cow::Borrowed(keys), 0_u32);
         loop {
             let response = self.database.read(|| self.database.store().delete_batch(self.table, keys.to_vec())).await;
-            let error = match response {
+            let (error, is_refused) = match response {
                 Ok(unprocessed) => {
+                    keys.iter().filter(|key| !unprocessed.contains(key)).for_each(|key| self.settle(key));
                     keys = unprocessed.into();
-                    "DynamoDB did not process all deletes".to_owned()
+                    ("DynamoDB did not process all deletes".to_owned(), false)
                 }
-                Err(error) => redacted_message(&error),
+                Err(error) => (redacted_message(&error), error.needs_a_change()),
             };
+            if is_refused {
+                keys.iter().for_each(|key| self.settle(key));
+            }
             keys.to_mut().retain(|key| !Head::is(key));
             if keys.is_empty() {
                 return Vec::new();
             }
             let wait = self.database.backoff.delay(attempts);
             attempts = attempts.saturating_add(1);
-            let has_ended = retries == Retries::Few && attempts >= FEW_REFUSALS;
+            let can_give_up = retries == Retries::Few && !keys.iter().any(|key| self.is_required(key));
+            let has_ended = is_refused || can_give_up && attempts >= FEW_REFUSALS;
             if has_ended || wait >= self.deadline.remaining(self.database.now()) {
                 tracing::warn!(
                     rows = keys.len(),
@@ -110,12 +145,8 @@ impl RowWriter<'_> {
 
     /// Returns `false` if the row may still need the update.
     pub(super) async fn update(self, update: &Result<Update, BuildError>, retries: Retries) -> bool {
-        let database = match retries {
-            Retries::Few => &self.database.with_few_refusals(),
-            Retries::UntilDeadline => self.database,
-        };
         let error = match update {
-            Ok(update) => match database.update(update, self.deadline).await {
+            Ok(update) => match self.send_update(update, retries).await {
                 Ok(()) => return true,
                 // The row was published or quarantined in the meantime.
                 Err(error) if error.condition_failed(0) => return true,
@@ -125,5 +156,27 @@ impl RowWriter<'_> {
         };
         tracing::warn!(error, "an outbox row was not updated; its event can be published again");
         false
+    }
+
+    async fn send_update(self, update: &Update, retries: Retries) -> Result<(), WriteError> {
+        let database = match retries {
+            Retries::Few if !self.is_required(&update.key) => &self.database.with_few_refusals(),
+            Retries::Few | Retries::UntilDeadline => self.database,
+        };
+        let result = database.update(update, self.deadline).await;
+        if result.as_ref().err().is_none_or(|error| error.is_definite() || error.needs_a_change()) {
+            self.settle(&update.key);
+        }
+        result
+    }
+
+    fn is_required(self, key: &Item) -> bool {
+        self.required.is_some_and(|rows| rows.contains(key))
+    }
+
+    fn settle(self, key: &Item) {
+        if let Some(rows) = self.required {
+            rows.remove(key);
+        }
     }
 }

@@ -308,9 +308,11 @@ fn groups<'a>(publications: &[Publication<'a>], destination: &Destination, arriv
         aggregates.entry(&missing.1.aggregate).or_default().push(missing);
     }
     let ordered = aggregates.into_values().map(|rows| {
-        let rank =
-            |index: usize, row: &Row| Rank::of(row, publications.get(index).is_some_and(Publication::is_from_head));
-        let rows = in_order(rows.into_iter().map(|row| (row, rank(row.0, row.1))).collect(), arrival);
+        let rank = |(index, row, is_unsent): (usize, &Row, bool)| {
+            let waits_for_head = !is_unsent && row.commit_position.is_some();
+            Rank::of(row, waits_for_head || publications.get(index).is_some_and(Publication::is_from_head))
+        };
+        let rows = in_order(rows.into_iter().map(|row| (row, rank(row))).collect(), arrival);
         // The rows behind one that waits must wait too.
         let sent = rows.into_iter().take_while(|(_, _, is_unsent)| *is_unsent);
         group(sent.map(|(index, row, _)| (index, row)).collect())

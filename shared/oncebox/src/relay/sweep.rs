@@ -9,9 +9,12 @@
 //! A sweep claims no rows. Claims would let several sweepers share the work, but they cost a write per row, and need
 //! rules for expired claims. If two sweeps overlap, they publish the same events, and consumers recognise the copies.
 //!
-//! Rows are sent in the order of the stream, which the relay stores in rows that wait or are kept. If the stream has missed them,
-//! they go by sequence, or else by event id, which is the order in which their commits began. After an outage, a sweep therefore
-//! gives the relay `SWEEP_AFTER_SECONDS` to receive the rows of the last 24 hours that have no sequence.
+//! A FIFO destination gets rows in the order of the stream, which the relay stores in rows that wait or are kept. Only the stream
+//! knows the order of the other rows that a head lists. A sweep leaves those to the relay for as long as the stream keeps records,
+//! because a delay raises an alarm and a swap does not. That holds with a sequence too, because the event of a timer has none.
+//!
+//! Rows without a head, and rows that the stream has lost, go by sequence, or else by event id, which is the order in which their
+//! commits began. After an outage, a sweep gives the relay `SWEEP_AFTER_SECONDS` to receive those that have no sequence.
 //!
 //! A sweep also deletes the heads that it finds. The index of a table that keeps rows has none, and the TTL removes those.
 
@@ -389,13 +392,16 @@ impl Job {
         };
         let mut publications: Vec<Publication<'_>> =
             rows.iter().map(|row| self.publication(row, lacks_predecessor(row), settings, now)).collect();
+        if !settings.sweep_after.is_zero() {
+            leave_to_relay(&mut publications, now);
+        }
+
         // A quarter of the time is reserved for removing published rows.
         let send_deadline = self.deadline.minus(self.deadline.remaining(now) / 4);
         sender.publish(&mut publications, send_deadline, health).await;
         let is_out_of_time = send_deadline.remaining(table.database.now()) < MIN_TIME;
         let heads = self.heads.iter().map(String::as_str).collect();
-        let finished =
-            table.finish(&publications, heads, self.deadline, |publication| publication.has_progress()).await;
+        let finished = table.finish(&publications, heads, self.deadline, stores_accepted).await;
         let is_cut_short = is_out_of_time && !finished.unfinished.is_empty();
         let mut swept = Swept { published: finished.published, quarantined: finished.quarantined, ..Swept::default() };
         let mut failures = Vec::new();
@@ -435,9 +441,7 @@ impl Job {
         };
         // A row must not wait because its time is wrong.
         let is_old = row.age(now).is_none_or(|age| age >= min_age);
-        let only_stream_has_order = row.sequence.is_none()
-            && row.stream_position.is_none()
-            && row.age(now).is_some_and(|age| age < STREAM_RETENTION);
+        let only_stream_has_order = row.sequence.is_none() && row.stream_position.is_none() && is_in_stream(row, now);
         let is_due = |destination: &Destination| {
             if destination.is_fifo() {
                 let is_left_to_relay = only_stream_has_order && self.catching_up.contains(destination);
@@ -450,4 +454,46 @@ impl Job {
         publication.hold_back(|destination| !is_due(destination));
         publication.behind(&self.start.blocked)
     }
+}
+
+/// Makes the rows whose order only the relay knows wait at their FIFO destinations.
+///
+/// A scan is no snapshot. After it has read one row, the relay can store the positions of that row and of the next. So a row with a
+/// position waits too, if the scan has read it after a row that waits.
+fn leave_to_relay(publications: &mut [Publication<'_>], now: Timestamp) {
+    let awaits_relay = |publication: &Publication<'_>| {
+        needs_order_of_stream(publication) && !is_passed(publication.row) && is_in_stream(publication.row, now)
+    };
+    let mut first_awaiting = HashMap::<&str, &str>::new();
+    for Publication { row, .. } in publications.iter().filter(|publication| awaits_relay(publication)) {
+        let first = first_awaiting.entry(&row.aggregate).or_insert(&row.event_id);
+        *first = row.event_id.as_str().min(first);
+    }
+    for publication in publications {
+        let row = publication.row;
+        let is_read_later = first_awaiting.get(&*row.aggregate).is_some_and(|first| *first < &*row.event_id);
+        if awaits_relay(publication) || row.stream_position.is_some() && is_read_later {
+            publication.hold_back(Destination::is_fifo);
+        }
+    }
+}
+
+fn needs_order_of_stream(publication: &Publication<'_>) -> bool {
+    publication.is_ordered_only_by_stream() && publication.lacks_fifo()
+}
+
+/// Returns whether the stream can still have the row's record.
+fn is_in_stream(row: &Row, now: Timestamp) -> bool {
+    row.age(now).is_some_and(|age| age < STREAM_RETENTION)
+}
+
+/// Returns whether the relay has left the row to the sweeper without publishing it anywhere, as it does without a route.
+fn is_passed(row: &Row) -> bool {
+    row.accepted.as_ref().is_some_and(Vec::is_empty)
+}
+
+/// Returns whether to store who has accepted the row. A row that the relay has passed keeps its empty list until its FIFO
+/// destinations have it, or the next sweep would leave it to the relay.
+fn stores_accepted(publication: &Publication<'_>) -> bool {
+    publication.has_progress() && !(is_passed(publication.row) && needs_order_of_stream(publication))
 }

@@ -7,7 +7,7 @@ use aws_sdk_dynamodb::types::{AttributeValue, Delete, TransactWriteItem, Update}
 use futures::future;
 
 use super::publication::{Outcome, Publication};
-use super::row_changes::{CONCURRENT_REQUESTS, CONCURRENT_UPDATES, Retries, RowChanges, RowWriter};
+use super::row_changes::{CONCURRENT_REQUESTS, CONCURRENT_UPDATES, RequiredRows, Retries, RowChanges, RowWriter};
 use super::sender::send_all;
 use crate::dynamodb::{Database, WriteError};
 use crate::event::Envelope;
@@ -48,6 +48,8 @@ pub(super) struct Finished {
     pub(super) quarantined: usize,
     /// Positions of the rows that are still unpublished, and why.
     pub(super) unfinished: Vec<(usize, String)>,
+    /// Positions of the rows whose result must be recorded, but whose write was throttled or has timed out.
+    pub(super) unrecorded: Vec<usize>,
 }
 
 /// How the move of a row to quarantine ended.
@@ -92,7 +94,12 @@ impl OutboxTable {
         deadline: Deadline,
         stores_accepted: impl Fn(&Publication<'_>) -> bool,
     ) -> Finished {
-        let mut finished = Finished::default();
+        let (mut finished, required) = (Finished::default(), RequiredRows::default());
+        let require = |publication: &Publication<'_>| {
+            if publication.must_be_recorded() {
+                required.add(publication.row);
+            }
+        };
         let (mut deletes, mut updates, mut copies, mut rejected) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
 
         // Decide what happens to each row.
@@ -101,6 +108,7 @@ impl OutboxTable {
                 Outcome::Published => {
                     finished.published += 1;
                     tracing::debug!(event_id = publication.row.event_id, "event published");
+                    require(publication);
                     if self.keep_days == 0 {
                         deletes.push(publication.row.key());
                     } else if publication.row.is_deleted_by_producer() {
@@ -112,6 +120,7 @@ impl OutboxTable {
                 Outcome::Rejected(reason) => rejected.push((index, publication, reason)),
                 Outcome::Unfinished(reason) => {
                     if stores_accepted(publication) {
+                        require(publication);
                         // If published rows are kept, this update can be what lets the sweeper find the row.
                         let retries = if self.keep_days == 0 { Retries::Few } else { Retries::UntilDeadline };
                         updates.push((self.store_accepted(publication), retries));
@@ -129,20 +138,33 @@ impl OutboxTable {
             (index, self.move_to_quarantine(publication, &reason, quarantine_deadline).await)
         });
         let moves = send_all(moves, CONCURRENT_REQUESTS);
-        let changes = self.writer(deadline).apply(RowChanges { deletes, updates });
+        let writer = RowWriter { required: Some(&required), ..self.writer(deadline) };
+        let changes = writer.apply(RowChanges { deletes, updates });
         let ((), (), moved) = future::join3(changes, self.replace_by_copies(copies, deadline), moves).await;
 
+        // The sweeper repeats a failed move, but only if the row says that no FIFO destination waits for it.
+        let mut updates = Vec::new();
         for (index, result) in moved {
+            let stays = publications.get(index).filter(|_| !matches!(result, Move::Done));
+            if let Some(publication) = stays.filter(|publication| publication.must_be_recorded()) {
+                required.add(publication.row);
+                updates.push((self.store_accepted(publication), Retries::UntilDeadline));
+            }
             finished.count_move(index, result);
         }
-        finished
+        if !updates.is_empty() {
+            writer.apply(RowChanges { deletes: Vec::new(), updates }).await;
+        }
+
+        let is_unrecorded =
+            |publication: &Publication<'_>| publication.must_be_recorded() && required.contains(&publication.row.key());
+        let unrecorded = publications.iter().enumerate().filter(|(_, publication)| is_unrecorded(publication));
+        Finished { unrecorded: unrecorded.map(|(index, _)| index).collect(), ..finished }
     }
 
     /// Returns the update that marks a row as published, and how long it is retried.
     fn keep_in_place(&self, publication: &Publication<'_>) -> (Result<Update, BuildError>, Retries) {
-        // A replay to a FIFO destination needs the order too.
-        let needs_position = publication.is_from_head() || publication.row.sequence.is_none() && publication.has_fifo();
-        let position = needs_position.then(|| publication.new_stream_position()).flatten();
+        let position = publication.position_for_replays();
         // The sweeper can repeat a failed update, unless only the stream has the position, or the producer can delete the row.
         let is_repeatable = position.is_none() && !publication.row.is_direct;
         let retries = if is_repeatable { Retries::Few } else { Retries::UntilDeadline };
@@ -173,7 +195,7 @@ impl OutboxTable {
     /// none after a failure.
     pub(super) async fn store_order(&self, publications: &[Publication<'_>], deadline: Deadline) {
         let mut aggregates: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-        for publication in publications.iter().filter(|publication| publication.missing_fifo().next().is_some()) {
+        for publication in publications.iter().filter(|publication| publication.lacks_fifo()) {
             let Some(position) = publication.new_stream_position() else { continue };
             let update = UpdateExpression::default()
                 .set(names::STREAM_POSITION, string(position))
@@ -207,7 +229,7 @@ impl OutboxTable {
     }
 
     fn writer(&self, deadline: Deadline) -> RowWriter<'_> {
-        RowWriter { database: &self.database, table: &self.name, deadline }
+        RowWriter { database: &self.database, table: &self.name, deadline, required: None }
     }
 
     fn mark_published(&self, row: &Row, stream_position: Option<String>) -> Result<Update, BuildError> {
@@ -233,7 +255,11 @@ impl OutboxTable {
 
     fn store_accepted(&self, publication: &Publication<'_>) -> Result<Update, BuildError> {
         let accepted = publication.accepted().into_iter().map(string).collect();
-        UpdateExpression::default()
+        let mut update = UpdateExpression::default();
+        if let Some(position) = publication.position_for_replays() {
+            update = update.set(names::STREAM_POSITION, string(position));
+        }
+        update
             .set(names::ACCEPTED, AttributeValue::L(accepted))
             // If published rows are kept, the sweeper finds only rows with this attribute, which another producer can
             // forget.

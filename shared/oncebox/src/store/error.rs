@@ -22,6 +22,8 @@ pub(crate) const CONFLICT: &str = "TransactionConflictException";
 const INVALID_TABLE_NAME: &str = "table name";
 /// How DynamoDB begins to say that an item is too large.
 const TOO_LARGE: &str = "Item size";
+/// How DynamoDB says that a request is too old.
+const EXPIRED_SIGNATURE: &str = "Signature expired";
 
 type BoxError = Box<dyn StdError + Send + Sync + 'static>;
 
@@ -45,6 +47,17 @@ impl StoreError {
     pub(crate) fn new(operation: &'static str, table: &str, code: &str, source: impl Into<BoxError>) -> Self {
         Self { operation, table: table.to_owned(), code: code.to_owned(), source: source.into() }
     }
+
+    /// Returns whether the same request fails until the code or the deployment changes.
+    #[cfg(feature = "relay")]
+    pub(crate) fn needs_a_change(&self) -> bool {
+        let is_lasting = self.code == "ValidationException" || advice(&self.code).is_some();
+        is_lasting && !mentions(self, EXPIRED_SIGNATURE)
+    }
+}
+
+fn mentions(error: &dyn StdError, words: &str) -> bool {
+    std::iter::successors(error.source(), |&error| error.source()).any(|source| source.to_string().contains(words))
 }
 
 /// A transaction or a conditional write that was not confirmed.
@@ -324,11 +337,11 @@ impl WriteError {
     /// Returns whether DynamoDB has refused a request because of its age. A wrong secret has the same code.
     pub(crate) fn has_expired_signature(&self) -> bool {
         matches!(self, Self::Unavailable { code, .. } if code == "InvalidSignatureException")
-            && self.mentions("Signature expired")
+            && self.mentions(EXPIRED_SIGNATURE)
     }
 
     fn mentions(&self, words: &str) -> bool {
-        std::iter::successors(self.source(), |&error| error.source()).any(|source| source.to_string().contains(words))
+        mentions(self, words)
     }
 
     /// Returns whether a retry within seconds cannot help.

@@ -11,7 +11,7 @@ use oncebox::event::Envelope;
 use oncebox::operations::Selection;
 use oncebox::outbox::Format;
 use oncebox::prelude::*;
-use oncebox::relay::Relay;
+use oncebox::relay::{PublishError, Relay};
 use oncebox::time::{Clock, IdGenerator};
 use oncebox_testing::{Change, Fault, Operation, SqsBatch, StreamRecord, text};
 use oncebox_tests::stream_record;
@@ -20,10 +20,13 @@ use serde_json::json;
 use tokio::time::sleep;
 use uuid::Uuid;
 
+mod recovery;
+
 use crate::fixture::{FIFO, Fixture, ROUTES, STANDARD};
 
 const HEAD: &str = "#head";
 const LATER: Duration = Duration::from_secs(600);
+const STREAM_RETENTION: Duration = Duration::from_hours(24);
 
 #[derive(Clone, Serialize, Deserialize)]
 struct Moved {
@@ -92,6 +95,10 @@ impl Fixture {
 
 fn name_in(body: &str) -> String {
     serde_json::from_str::<Moved>(Envelope::parse(body).unwrap().data.get()).unwrap().name
+}
+
+fn down() -> PublishError {
+    PublishError::Retryable("down".into())
 }
 
 fn id_of(row: &StreamRecord) -> &str {
@@ -201,7 +208,7 @@ async fn a_row_that_cannot_be_read_holds_back_only_its_aggregate() {
     }
     let (heads, mut rows) = fixture.heads_and_rows();
     rows.remove(1);
-    fixture.store.on(Operation::Get, Fault::Throttled);
+    fixture.store.on(Operation::Get, Fault::Rejected);
 
     assert_eq!(fixture.handle_records(heads.iter().chain(&rows)).await.as_ref(), Some(&heads[1].sequence));
     assert_eq!(fixture.moves_at(FIFO), ["b1", "b2"]);
@@ -215,7 +222,7 @@ async fn the_sweeper_keeps_the_order_of_the_heads_after_an_outage_of_the_destina
     fixture.commit_moves("Both", &["a1", "a2"]).await;
     fixture.commit_moves("Both", &["a3"]).await;
     let (heads, rows) = fixture.heads_and_rows();
-    fixture.publisher.fail_at(FIFO, id_of(&rows[0]), oncebox::relay::PublishError::Retryable("down".into()), 4);
+    fixture.publisher.fail_at(FIFO, id_of(&rows[0]), down(), 4);
 
     assert_eq!(fixture.handle_records(&heads).await.as_ref(), Some(&heads[0].sequence));
     assert_eq!((fixture.moves_at(FIFO).len(), fixture.moves_at(STANDARD).len()), (0, 3));
@@ -230,7 +237,7 @@ async fn the_sweeper_keeps_the_order_of_the_heads_after_an_outage_of_the_destina
 async fn a_sweep_and_a_replay_keep_the_order_of_a_commit_that_the_relay_has_missed() {
     let fixture = Fixture::keeping_rows();
     fixture.commit_moves("Fifo", &["a1", "a2", "a3"]).await;
-    sleep(LATER).await;
+    sleep(STREAM_RETENTION).await;
 
     fixture.sweeper().keep_published(7).sweep(fixture.deadline(20)).await.unwrap();
     let replayed = fixture.replay().rows_per_second(1).rows(&Selection::default(), None, LATER).await.unwrap();
@@ -326,9 +333,8 @@ async fn a_row_without_a_head_is_sorted_among_the_others_by_its_sequence() {
     assert_eq!(fixture.moves_at(FIFO), ["a1", "a2", "a3"]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn handlers_that_share_a_transaction_share_its_head() {
-    let fixture = Fixture::new();
+/// Lets four handlers emit two events each, and returns the events in the order of their commits.
+async fn share_transactions(fixture: &Fixture) -> Vec<String> {
     let handler = async |event: Message<Moved>| {
         let [first, second] = ["x", "y"].map(|part| moved("Fifo", &format!("{}{part}", event.name)));
         Ok::<_, HandlerError>(Effects::new().emit(first).emit(second))
@@ -346,9 +352,29 @@ async fn handlers_that_share_a_transaction_share_its_head() {
 
     let (heads, rows) = fixture.heads_and_rows();
     assert!(heads.len() < 4, "no handlers have shared a transaction");
-    assert_eq!(fixture.handle_records(&heads).await, None);
-    let committed = rows.iter().map(|row| name_in(row.new_image.as_ref().unwrap()["body"].as_s().unwrap()));
-    assert_eq!((fixture.moves_at(FIFO), rows.len()), (committed.collect(), 8));
+    assert_eq!(rows.len(), 8);
+    rows.iter().map(|row| name_in(row.new_image.as_ref().unwrap()["body"].as_s().unwrap())).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn handlers_that_share_a_transaction_share_its_head() {
+    let fixture = Fixture::new();
+    let committed = share_transactions(&fixture).await;
+    assert_eq!(fixture.handle_records(&fixture.heads_and_rows().0).await, None);
+    assert_eq!(fixture.moves_at(FIFO), committed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sweeper_without_a_relay_and_a_replay_keep_the_order_of_a_shared_transaction() {
+    let fixture = Fixture::keeping_rows();
+    let committed = share_transactions(&fixture).await;
+    assert_eq!(fixture.heads_and_rows().0.len(), 1);
+    sleep(LATER).await;
+
+    fixture.sweeper().keep_published(7).sweep_after(Duration::ZERO).sweep(fixture.deadline(20)).await.unwrap();
+    assert_eq!(fixture.moves_at(FIFO), committed);
+    fixture.replay().rows_per_second(1).rows(&Selection::default(), None, LATER).await.unwrap();
+    assert_eq!(fixture.moves_at(FIFO)[8..], committed);
 }
 
 #[tokio::test(start_paused = true)]
