@@ -55,7 +55,7 @@
 //! | build a request for a router | [`HttpRequest`] |
 //! | build a message with its own id, age or body | [`SqsMessage`] |
 //! | lose a response of DynamoDB, or throttle a request | [`Fault`], [`ScriptedStore`] |
-//! | script the responses of an HTTP API or an AWS service | [`Kit::provider`], [`ScriptedTransport`] |
+//! | fake an HTTP API or an AWS service, with idempotency keys and outages | [`Kit::provider`], [`ScriptedTransport`] |
 //! | read or change the tables directly | [`Kit::memory`], [`MemoryStore`] |
 
 #![allow(clippy::panic, clippy::expect_used, reason = "the checks of a test panic")]
@@ -86,4 +86,4 @@ pub use sdk::aws_config;
 pub use sqs::SqsBatch;
 pub use system::{Run, Subscription, System};
 pub use time::{CountedIds, PausedClock, database};
-pub use transport::{ProviderResult, ScriptedTransport};
+pub use transport::{CarriedOut, ProviderResult, ScriptedTransport};

@@ -5,8 +5,16 @@ use std::time::Duration;
 
 use futures::future::{self, BoxFuture};
 use oncebox::http::{Response, Transport, TransportError};
+use oncebox::time::{Clock, Deadline};
+use reqwest::header::HeaderName;
+use serde_json::Value;
+use tokio::runtime::Handle;
 
 use crate::invocation;
+use crate::time::PausedClock;
+
+/// The statuses below 500 after which a provider expects the same request again.
+const TEMPORARY: [u16; 6] = [401, 403, 408, 409, 425, 429];
 
 const NO_DYNAMODB: &str = concat!(
     r#"{"__type": "AccessDeniedException", "message": "an SDK client cannot reach the tables of the test kit; "#,
@@ -34,10 +42,34 @@ pub struct ScriptedTransport(Arc<Mutex<Script>>);
 #[derive(Debug, Default)]
 struct Script {
     results: VecDeque<ProviderResult>,
-    requests: Vec<reqwest::Request>,
+    exchanges: Vec<Exchange>,
     after_script: Option<Responder>,
+    /// The header of the idempotency key, if the provider honours one.
+    key_header: Option<HeaderName>,
+    /// The clock of the kit. A provider that the test has created itself gets one with its first outage.
+    clock: Option<PausedClock>,
+    outage: Option<Deadline>,
     /// Whether a request for items of DynamoDB fails unless the test scripts its response.
     refuses_dynamodb: bool,
+}
+
+/// A request, and what the provider has made of it.
+#[derive(Debug)]
+struct Exchange {
+    request: reqwest::Request,
+    /// The final response, also if it was lost.
+    answer: Option<Response>,
+    is_carried_out: bool,
+}
+
+/// A request that a provider has [carried out](ScriptedTransport::carried_out).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CarriedOut {
+    /// The path of the URL, without the query.
+    pub path: String,
+    /// The body as JSON, or as a string if it is not JSON.
+    pub body: Value,
 }
 
 #[derive(Clone)]
@@ -66,6 +98,21 @@ pub enum ProviderResult {
 }
 
 impl ProviderResult {
+    /// Returns the response, unless it asks for a retry.
+    fn final_response(&self) -> Option<&Response> {
+        match self {
+            Self::Response(response) | Self::Delayed(_, response) => {
+                Some(response).filter(|response| response.status() < 500 && !TEMPORARY.contains(&response.status()))
+            }
+            Self::NotSent | Self::ResponseLost | Self::Hangs => None,
+        }
+    }
+
+    /// Returns whether the provider gets the request, but the caller gets no response.
+    fn is_unanswered(&self) -> bool {
+        matches!(self, Self::ResponseLost | Self::Hangs)
+    }
+
     fn describe(&self) -> String {
         match self {
             Self::Response(response) => format!("status {}", response.status()),
@@ -99,10 +146,78 @@ impl ScriptedTransport {
         self
     }
 
-    /// Returns all requests so far, with their credentials and timeouts.
+    /// Makes the provider honour the idempotency key in this header. It carries out one request for each key, and repeats its first
+    /// answer. A request without that header is carried out each time.
+    ///
+    /// The answers still come from [`on_send`](Self::on_send) and [`always`](Self::always), but a repeat uses up none of them:
+    ///
+    /// | Result | For a new key | For a repeat, if `on_send` has it next |
+    /// |---|---|---|
+    /// | Status 401, 403, 408, 409, 425, 429 or 5xx, or `NotSent` | The provider does nothing, and does not remember the key. | The repeat fails too. |
+    /// | `ResponseLost` or `Hangs` | The provider remembers its next answer, which the caller does not get. | The repeat fails too. |
+    /// | Any other status, also a rejection such as 402 | The provider remembers this answer. | It waits for the next new key. |
+    ///
+    /// # Panics
+    /// Panics if `key_header` is not the name of a header.
+    ///
+    /// # Examples
+    /// ```
+    /// use oncebox::http::Response;
+    /// use oncebox_testing::ProviderResult;
+    ///
+    /// # fn script(shop: &mut oncebox_testing::Run) {
+    /// let bank = shop.provider("BANK");
+    /// bank.idempotent("Idempotency-Key").always(|_| Response::new(201, r#"{"id": "c-1"}"#));
+    /// bank.on_send(ProviderResult::ResponseLost);
+    /// shop.settle();
+    /// assert_eq!((bank.requests().len(), bank.carried_out().len()), (2, 1));
+    /// # }
+    /// ```
+    #[track_caller]
+    pub fn idempotent(&self, key_header: &str) -> &Self {
+        let name = key_header.parse().expect("pass the name of a header, such as \"Idempotency-Key\"");
+        self.lock().key_header = Some(name);
+        self
+    }
+
+    /// Makes the provider unreachable for `time` from now, on the test's clock. Meanwhile, each request gets
+    /// [`NotSent`](ProviderResult::NotSent), and the scripted results wait. This replaces an earlier outage, so `Duration::ZERO` ends one.
+    ///
+    /// # Panics
+    /// Panics if the provider has no clock, because it belongs to no [`Kit`](crate::Kit) and is used outside of an async test.
+    #[track_caller]
+    pub fn down_for(&self, time: Duration) -> &Self {
+        let mut script = self.lock();
+        let has_clock = script.clock.is_some() || Handle::try_current().is_ok();
+        assert!(has_clock, "an outage needs the test's clock, so get the provider from Run::provider or Kit::provider");
+        let now = script.clock.get_or_insert_with(PausedClock::start).now();
+        script.outage = Some(Deadline::after(now, time));
+        self
+    }
+
+    /// Returns the requests that the provider has carried out, in that order. Unless it is [idempotent](Self::idempotent), that
+    /// includes repeats.
+    ///
+    /// A request counts if its status is 2xx, whatever the body says. One without a response counts too, unless an idempotent provider
+    /// has rejected it.
+    #[must_use]
+    pub fn carried_out(&self) -> Vec<CarriedOut> {
+        let describe = |Exchange { request, .. }: &Exchange| {
+            let body = request.body().and_then(reqwest::Body::as_bytes).unwrap_or_default();
+            let body = serde_json::from_slice(body).unwrap_or_else(|_| String::from_utf8_lossy(body).into());
+            CarriedOut { path: request.url().path().to_owned(), body }
+        };
+        let script = self.lock();
+        // If `always` has lost a response, only a repeat shows what the answer was.
+        let is_rejection = |repeat: &Exchange| repeat.answer.as_ref().is_some_and(|answer| !answer.is_success());
+        let counts = |first: &&Exchange| first.is_carried_out && !script.with_key_of(&first.request).any(is_rejection);
+        script.exchanges.iter().filter(counts).map(describe).collect()
+    }
+
+    /// Returns all requests so far, with their credentials and timeouts. That includes those that found no connection.
     #[must_use]
     pub fn requests(&self) -> Vec<reqwest::Request> {
-        self.lock().requests.iter().filter_map(reqwest::Request::try_clone).collect()
+        self.lock().exchanges.iter().filter_map(|exchange| exchange.request.try_clone()).collect()
     }
 
     /// Returns how many scripted results have not been used.
@@ -118,20 +233,74 @@ impl ScriptedTransport {
     }
 
     fn receive(&self, request: reqwest::Request) -> ProviderResult {
-        let (scripted, responder) = {
-            let mut script = self.lock();
-            (script.results.pop_front(), script.after_script.clone())
+        let known = self.lock().outage_or_repeat(&request);
+        if let Some(result) = known {
+            self.lock().exchanges.push(Exchange { request, answer: None, is_carried_out: false });
+            return result;
+        }
+
+        let scripted = self.lock().results.pop_front();
+        let is_scripted = scripted.is_some();
+        let result = scripted.unwrap_or_else(|| self.after_script(&request));
+
+        // The repeat of a request must get the answer that was lost.
+        let needs_answer = is_scripted && result.is_unanswered() && self.lock().key_of(&request).is_some();
+        let outcome = if needs_answer {
+            let scripted = self.lock().take_final_result();
+            scripted.unwrap_or_else(|| self.after_script(&request))
+        } else {
+            result.clone()
         };
+
+        let answer = outcome.final_response().cloned();
+        let succeeds = outcome.is_unanswered() || answer.as_ref().is_some_and(Response::is_success);
+        let mut script = self.lock();
+        // If `always` has lost a response, the key is carried out but has no answer yet.
+        let is_carried_out = succeeds && !script.with_key_of(&request).any(|earlier| earlier.is_carried_out);
+        script.exchanges.push(Exchange { request, answer, is_carried_out });
+        result
+    }
+
+    fn after_script(&self, request: &reqwest::Request) -> ProviderResult {
         // Without the lock, so that the test's function can look at earlier requests.
-        let result = scripted.or_else(|| responder.map(|Responder(respond)| respond(&request)));
-        let is_refused = is_about_items(&request) && self.lock().refuses_dynamodb;
-        let result = result.or_else(|| is_refused.then(|| Response::new(400, NO_DYNAMODB).into()));
-        self.lock().requests.push(request);
-        result.unwrap_or_else(|| Response::new(200, "").into())
+        let responder = self.lock().after_script.clone();
+        match responder {
+            Some(Responder(respond)) => respond(request),
+            None if is_about_items(request) && self.lock().refuses_dynamodb => Response::new(400, NO_DYNAMODB).into(),
+            None => Response::new(200, "").into(),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Script> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Script {
+    /// Returns the result of a request that needs no new answer.
+    fn outage_or_repeat(&mut self, request: &reqwest::Request) -> Option<ProviderResult> {
+        if self.outage.zip(self.clock.as_ref()).is_some_and(|(end, clock)| !end.remaining(clock.now()).is_zero()) {
+            return Some(ProviderResult::NotSent);
+        }
+        let first = self.with_key_of(request).find_map(|earlier| earlier.answer.clone())?;
+        Some(self.results.pop_front_if(|next| next.final_response().is_none()).unwrap_or(first.into()))
+    }
+
+    /// Removes the first scripted result that is a final response.
+    fn take_final_result(&mut self) -> Option<ProviderResult> {
+        let position = self.results.iter().position(|result| result.final_response().is_some())?;
+        self.results.remove(position)
+    }
+
+    fn key_of<'a>(&self, request: &'a reqwest::Request) -> Option<&'a [u8]> {
+        Some(request.headers().get(self.key_header.as_ref()?)?.as_bytes())
+    }
+
+    /// Returns the earlier requests that have the idempotency key of this one.
+    fn with_key_of<'a>(&'a self, request: &'a reqwest::Request) -> impl Iterator<Item = &'a Exchange> {
+        let with_key =
+            move |key| self.exchanges.iter().filter(move |earlier| self.key_of(&earlier.request) == Some(key));
+        self.key_of(request).into_iter().flat_map(with_key)
     }
 }
 
@@ -160,24 +329,31 @@ fn is_about_items(request: &reqwest::Request) -> bool {
 }
 
 /// The providers of a test by their names. As a transport, it sends each request to the provider whose URL it begins with.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(crate) struct Providers {
+    clock: PausedClock,
     transports: Arc<Mutex<BTreeMap<String, ScriptedTransport>>>,
     /// The name and the URL of each provider.
     urls: Vec<(String, reqwest::Url)>,
 }
 
 impl Providers {
+    pub(crate) fn new(clock: PausedClock) -> Self {
+        Self { clock, transports: Arc::default(), urls: Vec::new() }
+    }
+
     pub(crate) fn named(&self, name: &str) -> ScriptedTransport {
         let mut transports = self.transports.lock().unwrap_or_else(PoisonError::into_inner);
-        transports.entry(name.to_ascii_uppercase()).or_default().clone()
+        let new =
+            || ScriptedTransport(Arc::new(Script { clock: Some(self.clock.clone()), ..Script::default() }.into()));
+        transports.entry(name.to_ascii_uppercase()).or_insert_with(new).clone()
     }
 
     /// Returns the same providers with the URLs of settings such as `MAIL_URL`.
     pub(crate) fn with_urls(&self, settings: &BTreeMap<String, String>) -> Self {
         let urls =
             settings.iter().filter_map(|(name, url)| Some((name.strip_suffix("_URL")?.to_owned(), url.parse().ok()?)));
-        Self { transports: Arc::clone(&self.transports), urls: urls.collect() }
+        Self { urls: urls.collect(), ..self.clone() }
     }
 }
 

@@ -12,6 +12,7 @@ mod overlap_tests;
 mod platform;
 mod producers;
 mod queues;
+mod redrive;
 mod run;
 mod setup;
 mod subscription;

@@ -143,6 +143,11 @@ impl fmt::Display for Queued {
     }
 }
 
+/// Returns the number in the id that a queue has given to a message or its copy.
+pub(super) fn number_of(message_id: &str) -> Option<u64> {
+    message_id.split('-').nth(1)?.parse().ok()
+}
+
 pub(super) fn later(now: Timestamp, time: Duration) -> Timestamp {
     now.checked_add(time).unwrap_or(Timestamp::MAX)
 }

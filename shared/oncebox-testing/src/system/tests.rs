@@ -251,13 +251,13 @@ fn a_crash_around_a_call_needs_an_operator_and_never_repeats_the_call() {
 fn a_queue_with_a_delay_delivers_when_the_clock_gets_there() {
     let delayed = Subscription::to(["Placed"]).delay(Duration::from_secs(900));
     given().system().function(counter, delayed).run(|run| {
-        let start = run.kit().database().now();
+        let start = run.now();
         run.publish(&placed("o-1"));
         run.wait(Duration::from_secs(899));
         assert_eq!(run.item("orders", "all"), Value::Null);
         run.wait(Duration::from_secs(1));
         assert_eq!(run.item("orders", "all")["count"], 1);
-        assert_eq!(run.kit().database().now().duration_since(start).as_secs(), 900);
+        assert_eq!(run.now().duration_since(start).as_secs(), 900);
     });
 }
 
@@ -441,9 +441,9 @@ fn a_timer_that_is_due_while_messages_are_held_back_fires_afterwards_and_once() 
             run.settle();
             run.publish(&step(2));
 
-            let start = run.kit().database().now();
+            let start = run.now();
             run.hold_back(Duration::from_hours(3));
-            assert_eq!(run.kit().database().now(), start + Duration::from_hours(3));
+            assert_eq!(run.now(), start + Duration::from_hours(3));
             assert_eq!((run.items("orders"), run.events::<Step>()), (vec![], vec![]));
 
             deliver(run);

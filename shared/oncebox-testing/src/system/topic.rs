@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use oncebox::event::Envelope;
 use oncebox::operations::StoredEvent;
+use oncebox::quarantine::QuarantinedMessage;
 
 use super::failure::fail;
 use super::queues::Queues;
@@ -112,13 +113,28 @@ impl Topic {
     /// Sends a message of the test to the queue of one consumer.
     #[track_caller]
     pub(super) fn send(&mut self, consumer: &str, message: SqsMessage) {
+        let message = self.prepare(message);
+        self.send_to("the test sends", consumer, &message);
+    }
+
+    /// Sends a message from quarantine back to the queue of its consumer.
+    #[track_caller]
+    pub(super) fn send_back(&mut self, from: &QuarantinedMessage, message: SqsMessage) {
+        let mut message = self.prepare(message);
+        if !from.event_type.is_empty() {
+            message.label = format!("{} {}", from.event_type, from.aggregate_id).trim_end().to_owned();
+        }
+        self.send_to("the test redrives", &from.owner, &message);
+    }
+
+    #[track_caller]
+    fn send_to(&mut self, action: &str, consumer: &str, message: &SentMessage) {
         let names = Vec::from_iter(self.subscribers.iter().map(|(consumer, _)| consumer.name()));
         let Some(queue) = names.iter().position(|name| *name == consumer) else {
             panic!("the system has no consumer {consumer:?}, only {names:?}")
         };
-        let message = self.prepare(message);
-        let queued = self.enqueue(queue, &message);
-        self.history.add(format_args!("the test sends {}: {queued}", message.label));
+        let queued = self.enqueue(queue, message);
+        self.history.add(format_args!("{action} {}: {queued}", message.label));
     }
 
     fn prepare(&mut self, message: SqsMessage) -> SentMessage {

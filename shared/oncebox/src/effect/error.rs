@@ -45,6 +45,8 @@ pub(crate) enum KnownCause {
     Busy,
     /// The handler has asked for a retry after this time.
     TooEarly(Duration),
+    /// An item that the code requires does not exist.
+    NotFound,
     Other,
 }
 
@@ -58,6 +60,7 @@ impl KnownCause {
             match error.downcast_ref::<StoreError>() {
                 _ if let Some(TooEarly(delay, _)) = error.downcast_ref() => Some(Self::TooEarly(*delay)),
                 _ if error.is::<Busy>() => Some(Self::Busy),
+                _ if error.is::<NotFound>() => Some(Self::NotFound),
                 Some(error) if error.code == CONFLICT => Some(Self::Busy),
                 Some(error) => (error.code == INVALID_TOKEN).then_some(Self::InvalidToken),
                 None => error.downcast_ref::<Permanent>().map(|error| error.cause),
@@ -81,6 +84,11 @@ struct Busy(String);
 #[derive(Debug, thiserror::Error)]
 #[error("{1}")]
 struct TooEarly(Duration, String);
+
+/// The text of one whose cause is [`KnownCause::NotFound`].
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct NotFound(String);
 
 impl HandlerError {
     /// Converts any error, including those that `?` cannot convert, such as `anyhow::Error` and boxed errors.
@@ -120,6 +128,16 @@ impl HandlerError {
         Self { cause: KnownCause::TooEarly(delay), ..Self::transient(reason) }
     }
 
+    /// Creates the error of [`Reads::require`](super::Reads::require). It is temporary, because the event can have overtaken the
+    /// one that creates the item.
+    pub(super) fn not_found(table: &str) -> Self {
+        let reason = format!(
+            "a required item of table {table:?} does not exist; if the item can have been deleted, read it with get_item, and \
+             decide what to do without it"
+        );
+        Self { cause: KnownCause::NotFound, ..Self::transient(reason) }
+    }
+
     /// Returns whether the event is quarantined.
     #[must_use]
     pub fn is_permanent(&self) -> bool {
@@ -141,6 +159,7 @@ impl From<HandlerError> for Box<dyn Error + Send + Sync> {
             KnownCause::OutcomeUnknown => Box::new(UnknownOutcome(error.reason)),
             KnownCause::Busy => Box::new(Busy(error.reason)),
             KnownCause::TooEarly(delay) => Box::new(TooEarly(delay, error.reason)),
+            KnownCause::NotFound => Box::new(NotFound(error.reason)),
             KnownCause::InvalidToken | KnownCause::Other => error.reason.into(),
         }
     }
@@ -165,6 +184,7 @@ impl From<HandlerError> for anyhow::Error {
             KnownCause::TooEarly(delay) => {
                 Self::new(TooEarly(delay, "it is too early".to_owned())).context(error.reason)
             }
+            KnownCause::NotFound => Self::new(NotFound("the item is missing".to_owned())).context(error.reason),
             KnownCause::InvalidToken | KnownCause::Other => Self::msg(error.reason),
         }
     }

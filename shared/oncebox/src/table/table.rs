@@ -100,14 +100,14 @@ impl Table {
     /// ```
     /// use oncebox::prelude::*;
     ///
-    /// #[derive(Default, serde::Deserialize)]
+    /// #[derive(serde::Deserialize)]
     /// struct Price {
     ///     cents: u64,
     /// }
     ///
     /// async fn order(reads: Reads, prices: Table, orders: Table) -> Result<Effects, HandlerError> {
     ///     // An order may get the price of a moment ago.
-    ///     let price: Price = reads.get_item(&prices.unchecked(), "tea").await?.unwrap_or_default();
+    ///     let price: Price = reads.require(&prices.unchecked(), "tea").await?;
     ///     Ok(Effects::new().apply(orders.item("o-1").set("cents", price.cents)))
     /// }
     /// ```
@@ -166,7 +166,7 @@ impl Table {
     /// }
     ///
     /// async fn visit(reads: Reads, accounts: Table, id: String) -> Result<Effects, HandlerError> {
-    ///     let mut account = reads.get_item(&accounts, &id).await?.unwrap_or(Account { id, visits: 0 });
+    ///     let mut account: Account = reads.require(&accounts, id).await?;
     ///     account.visits += 1;
     ///     // The item keeps the address that another program has stored in it.
     ///     Ok(Effects::new().apply(accounts.put(&account)))

@@ -83,7 +83,7 @@ impl Env {
     ///
     /// # #[derive(serde::Serialize, serde::Deserialize)] struct Account { balance_cents: i64 }
     /// async fn show(reads: Reads, State(accounts): State<Table>, Path(id): Path<String>) -> Result<Json<Account>, ApiError> {
-    ///     reads.get_item(&accounts, id).await?.map(Json).ok_or(ApiError::new(404, "there is no such account"))
+    ///     Ok(Json(reads.require(&accounts, id).await?))
     /// }
     ///
     /// let routes = Router::new().route("/accounts/{id}", get(show));

@@ -16,6 +16,7 @@ use crate::telemetry::redacted_message;
 /// | Error | Status |
 /// |---|---|
 /// | An invalid key or page token in a read, or a [`Permanent`] | 400 |
+/// | A missing item in [`Reads::require`](crate::effect::Reads::require) | 404 |
 /// | [`CommitError::OutcomeUnknown`], which a client must not simply repeat | 504 |
 /// | Another [`CommitError`] | 409, 410, 422, 500 or 503 |
 /// | Any other | 500 |
@@ -43,6 +44,7 @@ pub(super) enum Kind {
     InvalidValue,
     InvalidToken,
     NoCaller,
+    NotFound,
     ConditionFailed,
     MissingItem,
     InProgress,
@@ -66,6 +68,7 @@ impl Kind {
             Self::InvalidValue => "urn:oncebox:invalid-value",
             Self::InvalidToken => "urn:oncebox:invalid-page-token",
             Self::NoCaller => "urn:oncebox:no-caller",
+            Self::NotFound => "urn:oncebox:not-found",
             Self::ConditionFailed => "urn:oncebox:condition-failed",
             Self::MissingItem => "urn:oncebox:missing-item",
             Self::InProgress => "urn:oncebox:in-progress",
@@ -249,6 +252,8 @@ impl<E: Into<Error>> From<E> for ApiError {
             Self::of(503, Kind::Unavailable, failure_text()).because(&*error)
         } else if cause == error::KnownCause::InvalidToken {
             Self::of(400, Kind::InvalidToken, TOKEN_REFUSAL)
+        } else if cause == error::KnownCause::NotFound {
+            Self::of(404, Kind::NotFound, "an item that the request needs does not exist").because(&*error)
         } else if code == Some(INVALID_KEY) || is_permanent {
             let detail = "a value of the request is invalid, such as an id that is empty or too long";
             Self::of(400, Kind::InvalidValue, detail).because(&*error)
@@ -270,7 +275,9 @@ impl axum::response::IntoResponse for ApiError {
             return response.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
         }
         match &cause {
-            Some(error) if kind == Kind::InvalidValue => tracing::info!(status, error, "the request was refused"),
+            Some(error) if matches!(kind, Kind::InvalidValue | Kind::NotFound) => {
+                tracing::info!(status, error, "the request was refused")
+            }
             Some(error) if matches!(kind, Kind::OtherCredentials | Kind::MissingItem) => {
                 tracing::warn!(status, error, "the request was refused")
             }
