@@ -1,6 +1,5 @@
 //! The steps of docs/how-to/existing-system.md for an old system that mails, records ids, or gives its events their ids.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use oncebox::decode;
@@ -67,13 +66,10 @@ fn the_mail_of_an_emitted_event_is_sent_once_and_only_if_the_condition_holds() {
     for (status, mails) in [("new", 1), ("closed", 0)] {
         let given = given().put("app", json!({"id": "a-1", "status": status}));
         given.system().function(wire, ["Welcomed"]).seeds([0, 2]).run(|run| {
-            run.provider("MAIL").on_send(ProviderResult::ResponseLost);
+            run.provider("MAIL").idempotent("Idempotency-Key").on_send(ProviderResult::ResponseLost);
             ["e-1", "e-2"].into_iter().for_each(|id| run.send("credits", message(id)));
             run.settle();
-            let requests = run.provider("MAIL").requests();
-            let keys =
-                BTreeSet::from_iter(requests.iter().map(|request| &request.headers()["idempotency-key"]));
-            assert_eq!(keys.len(), mails);
+            assert_eq!(run.provider("MAIL").carried_out().len(), mails);
         });
     }
 }

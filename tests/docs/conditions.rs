@@ -45,7 +45,7 @@ struct Tour {
 }
 
 async fn book(event: Message<SeatsRequested>, reads: Reads, tours: Table) -> Result<Effects, HandlerError> {
-    let tour: Tour = reads.get_item(&tours, &event.tour_id).await?.unwrap_or_default();
+    let tour: Tour = reads.require(&tours, &event.tour_id).await?;
     // The request may have overtaken the event that opens the tour.
     if tour.status == Status::Planned {
         return Err(HandlerError::transient("the tour is not open yet"));
@@ -58,7 +58,7 @@ async fn book(event: Message<SeatsRequested>, reads: Reads, tours: Table) -> Res
 }
 
 async fn advance(event: Message<StatusChanged>, reads: Reads, tours: Table) -> Result<Effects, HandlerError> {
-    let tour: Tour = reads.get_item(&tours, &event.tour_id).await?.unwrap_or_default();
+    let tour: Tour = reads.require(&tours, &event.tour_id).await?;
     // A late event skips only the status, and keeps its other effects.
     let mut write = tours.item(&event.tour_id).add("changes", 1);
     if event.status > tour.status {
@@ -148,8 +148,8 @@ fn a_ceiling_lets_the_bookings_reach_it_and_no_more() {
 }
 
 #[test]
-fn of_two_requests_that_cross_or_overtake_a_missing_tour_only_one_gets_the_last_seats() {
-    for stored in [json!(null), json!({}), json!({"status": "Open"})] {
+fn of_two_requests_that_cross_or_overtake_the_opening_only_one_gets_the_last_seats() {
+    for stored in [json!({}), json!({"status": "Open"})] {
         system(stored).run(|run| {
             for message in [request(6), request(6), changed(Status::Open)] {
                 run.publish(message);
@@ -176,11 +176,16 @@ fn only_an_open_or_a_confirmed_tour_is_booked() {
     }
 }
 
+#[test]
+fn a_late_status_does_not_bring_back_a_deleted_tour() {
+    let late = given(json!(null)).function(tours).when(changed(Status::Ended));
+    late.then_transient("does not exist").then_nothing_written();
+}
+
 /// By its name, `Open` would come after `Confirmed` and `Ended`.
 #[test]
 fn a_status_only_advances_and_a_late_event_keeps_its_other_effects() {
     for (stored, status) in [
-        (json!(null), "Confirmed"),
         (json!({}), "Confirmed"),
         (json!({"status": "Confirmed"}), "Confirmed"),
         (json!({"status": "Ended"}), "Ended"),

@@ -75,9 +75,7 @@ mod reading {
     }
 
     async fn reserve(order: Message<OrderPlaced>, reads: Reads, stock: Table) -> Result<Effects, HandlerError> {
-        let Some(Article { available }) = reads.get_item(&stock, &order.sku).await? else {
-            return Err(HandlerError::permanent("the article does not exist"));
-        };
+        let Article { available } = reads.require(&stock, &order.sku).await?;
         if available < order.quantity {
             return Ok(Effects::new().emit(SoldOut { order_id: order.order_id.clone() }));
         }
@@ -146,7 +144,6 @@ mod state {
 }
 
 mod tests {
-    use oncebox::quarantine::Reason;
     use oncebox_testing::{Given, Subscription};
     use serde_json::json;
 
@@ -182,7 +179,8 @@ mod tests {
             .when(&order("tea", 2))
             .then_emitted(|_: &SoldOut, _| {})
             .when(&order("milk", 1))
-            .then_quarantined(Reason::Permanent, "does not exist");
+            .then_transient("does not exist")
+            .then_nothing_written();
     }
 
     #[test]

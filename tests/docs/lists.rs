@@ -38,10 +38,7 @@ struct Team {
 
 async fn join(commit: Commit, State(app): State<Teams>, Json(new): Json<Member>) -> Response {
     let join = async |reads: Reads| {
-        let team: Team = reads
-            .get_item(&app.teams, &new.team_id)
-            .await?
-            .ok_or(ApiError::new(404, "no such team"))?;
+        let team: Team = reads.require(&app.teams, &new.team_id).await?;
         if team.is_archived {
             return Err(ApiError::new(409, "the team is archived"));
         }

@@ -29,8 +29,7 @@ struct Address {
 }
 
 async fn relocate(event: Message<Moved>, reads: Reads, customers: Table) -> Result<Effects, HandlerError> {
-    let customer: Option<Customer> = reads.get_item(&customers, &event.id).await?;
-    let mut customer = customer.ok_or(HandlerError::transient("the customer does not exist yet"))?;
+    let mut customer: Customer = reads.require(&customers, &event.id).await?;
     if customer.address.changed_at < Some(event.at) {
         customer.address =
             Address { city: event.city.clone(), changed_at: Some(event.at), rest: Rest::default() };

@@ -56,7 +56,7 @@ async fn suspend(due: Message<InvoiceDue>, reads: Reads, app: Billing) -> Result
 
 async fn pay(commit: Commit, State(app): State<Billing>, Path(id): Path<String>) -> Response {
     let pay = async |reads: Reads| {
-        let account: Account = reads.get_item(&app.accounts, &id).await?.unwrap_or_default();
+        let account: Account = reads.require(&app.accounts, &id).await?;
         let mut transaction = Transaction::new().apply(app.invoices.item(&id).set("is_paid", true));
         if account.is_suspended {
             transaction = transaction.apply(app.accounts.item(&id).set("is_suspended", false));
@@ -116,6 +116,17 @@ fn a_payment_that_races_its_timer_needs_the_checks_of_both_sides() {
     for unchecked in ["route", "handler"] {
         assert_fails(dunning(unchecked), a_paid_account_is_not_suspended);
     }
+}
+
+#[test]
+fn a_payment_for_a_deleted_account_gets_404() {
+    let given = Given::new().strict().table("invoices", ["id"]).table("accounts", ["id"]);
+    given
+        .put("invoices", serde_json::json!({ "id": "a-1" }))
+        .producer_function(billing_api)
+        .when_requested(HttpRequest::post("/accounts/a-1/payments", ()).key("key-1"))
+        .then_status(404)
+        .then_nothing_written();
 }
 
 #[test]

@@ -17,8 +17,7 @@ struct Price {
 
 async fn bill(order: Message<Order>, reads: Reads, prices: Table) -> Result<Effects, HandlerError> {
     // An order may get the price of a moment ago.
-    let price: Option<Price> = reads.get_item(&prices.unchecked(), &order.sku).await?;
-    let price = price.ok_or(HandlerError::permanent("the article has no price"))?;
+    let price: Price = reads.require(&prices.unchecked(), &order.sku).await?;
     Ok(Effects::new().apply(Table::new("bills", ["id"]).item("b-1").set("cents", price.cents).or_create()))
 }
 

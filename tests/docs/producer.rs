@@ -95,8 +95,7 @@ mod api {
 
     async fn add_one(commit: Commit, State(orders): State<Table>, Path(id): Path<String>) -> Response {
         let add = async |reads: Reads| {
-            let mut order: Order =
-                reads.get_item(&orders, &id).await?.ok_or(ApiError::new(404, "no such order"))?;
+            let mut order: Order = reads.require(&orders, &id).await?;
             order.quantity += 1;
             Ok((Transaction::new().apply(orders.item(&id).set("quantity", order.quantity)), Json(order)))
         };
@@ -228,7 +227,7 @@ mod remedies {
 
     async fn confirm(commit: Commit, State(users): State<Table>, Path(id): Path<String>) -> Response {
         let confirm = async |reads: Reads| {
-            let user: User = reads.get_item(&users, &id).await?.unwrap_or_default();
+            let user: User = reads.require(&users, &id).await?;
             let write = users.item(&id).set("is_confirmed", true).add("bonus", 5);
             Ok((if user.is_confirmed { Transaction::new() } else { Transaction::new().apply(write) }, "thanks"))
         };
@@ -246,6 +245,8 @@ mod remedies {
         Given::new()
             .strict()
             .table("users", ["id"])
+            .put("users", json!({"id": "ann"}))
+            .put("users", json!({"id": "bob"}))
             .system()
             .seeds([0])
             .crash_at_every_request()
@@ -258,13 +259,15 @@ mod remedies {
             for (method, path) in [("GET", "/confirm/ann"), ("HEAD", "/confirm/ann"), ("GET", "/at-once/bob")] {
                 assert_eq!(run.request(api, HttpRequest::new(method, path)).status(), 200);
             }
-            assert_eq!(run.items("users"), [json!({"id": "bob", "is_confirmed": true, "bonus": 5})]);
+            let bob = json!({"id": "bob", "is_confirmed": true, "bonus": 5});
+            assert_eq!(run.items("users"), [json!({"id": "ann"}), bob]);
         });
     }
 
     #[test]
     fn a_form_that_is_sent_twice_at_once_gives_one_bonus() {
         Given::new().strict().table("users", ["id"]).system().crash_at_every_request().run(|run| {
+            run.put("users", json!({"id": "ann"}));
             run.race(api, [(); 2].map(|()| HttpRequest::new("POST", "/confirm/ann")));
             assert_eq!(run.item("users", "ann")["bonus"], 5);
         });

@@ -26,8 +26,7 @@ async fn show(
     State(orders): State<Table>,
     Path(id): Path<String>,
 ) -> Result<Json<Order>, ApiError> {
-    let order: Option<Order> = reads.get_item(&orders, id).await?;
-    order.map(Json).ok_or(ApiError::new(404, "there is no such order"))
+    Ok(Json(reads.require(&orders, id).await?))
 }
 
 async fn total(reads: Reads, app: Table, order_id: &str) -> Result<u64, HandlerError> {
@@ -102,7 +101,7 @@ fn place<'a>(shop: &mut Run, rows: impl IntoIterator<Item = (&'a str, Value)>) {
     for (time, (sk, status)) in rows.into_iter().enumerate() {
         let pk = format!("o-{time}");
         let row = json!({"pk": pk, "sk": sk, "user_id": user, "placed_at": time, "status": status});
-        shop.kit().memory().put_value("app", row);
+        shop.put("app", row);
     }
 }
 
@@ -151,8 +150,8 @@ fn the_field_that_does_not_fit_is_named_without_its_value() {
 #[test]
 fn the_plain_samples_fail_for_a_tombstone_instead_of_showing_it() {
     system([]).run(|shop| {
-        shop.kit().memory().put_value("orders", json!({"pk": "live", "status": "paid"}));
-        shop.kit().memory().put_value("orders", json!({"pk": "deleted", "version": 2}));
+        shop.put("orders", json!({"pk": "live", "status": "paid"}));
+        shop.put("orders", json!({"pk": "deleted", "version": 2}));
         place(shop, [("ORDER", Value::Null)]);
         let paths = ["/orders/live", "/orders/missing", "/orders/deleted", "/plain"];
         assert_eq!(paths.map(|path| fetch(shop, path).status()), [200, 404, 500, 500]);

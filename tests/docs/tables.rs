@@ -26,9 +26,9 @@ struct Parcel {
 }
 
 async fn ship(order: Message<OrderPlaced>, reads: Reads, app: App) -> Result<Effects, HandlerError> {
-    let account: Option<Account> = reads.get_item(&app.accounts, &order.account_id).await?;
-    let address = account.and_then(|account| account.address).filter(|address| !address.is_empty());
-    let address = address.ok_or(HandlerError::permanent("the account does not exist or has no address"))?;
+    let account: Account = reads.require(&app.accounts, &order.account_id).await?;
+    let address = account.address.filter(|address| !address.is_empty());
+    let address = address.ok_or(HandlerError::permanent("the account has no address"))?;
     let parcel = Parcel { order_id: order.order_id.clone(), position: 1, address };
     Ok(Effects::new()
         .apply(app.parcels.insert(&parcel))
@@ -113,8 +113,11 @@ fn no_parcel_goes_to_an_account_without_an_address() {
         .put("accounts", json!({ "account_id": "empty", "address": "" }))
         .put("orders", json!({ "order_id": "o-1", "status": "paid" }))
         .function(shipping)
-        .when_batch(&["deleted", "null", "empty", "unknown"].map(order_of))
-        .then_verdicts(["permanent"; 4]);
+        .when_batch(&["deleted", "null", "empty"].map(order_of))
+        .then_verdicts(["permanent"; 3])
+        .when(&order_of("unknown"))
+        .then_transient("does not exist")
+        .then_nothing_written();
 }
 
 #[test]

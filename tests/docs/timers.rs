@@ -101,7 +101,7 @@ fn one_timer_catches_up_and_the_other_skips() {
     let skipping = system().function(move |env| meters(env).on(poll), Subscription::all());
     for (system, counter, ticks) in [(catching_up, "hours", 5), (skipping, "polls", 1)] {
         system.run(|shop| {
-            let start = shop.kit().database().now();
+            let start = shop.now();
             shop.publish(SqsMessage::new(&Tick { id: "m-1".into() }).age(HOUR * 9 / 2));
             shop.settle();
             assert_eq!(shop.item("meters", "m-1")[counter], ticks);

@@ -40,8 +40,8 @@ async fn set_email(
             return Err(ApiError::new(422, "the address is empty; send null to remove it"));
         }
 
-        let user: Option<User> = reads.get_item(&app, (&id, "USER")).await?;
-        let old = user.and_then(|user| user.email).as_deref().map(normalize);
+        let user: User = reads.require(&app, (&id, "USER")).await?;
+        let old = user.email.as_deref().map(normalize);
         let mut transaction = Transaction::new();
         if let Some(old) = old.filter(|old| !old.is_empty() && Some(old) != new.as_ref()) {
             let claim: Option<Claim> = reads.get_item(&app, (&old, "EMAIL")).await?;
@@ -94,14 +94,14 @@ fn claims(run: &Run) -> Value {
 
 #[test]
 fn only_one_of_two_concurrent_users_gets_an_address() {
-    system(&[]).crash_at_every_request().run(|run| {
+    system(&[("a", None), ("b", None)]).crash_at_every_request().run(|run| {
         let (winner, loser) = match set(run, &[("a", Some("jo@x.test")), ("b", Some(" Jo@X.test"))])[..] {
             [200, 409] => ("a", "b"),
             [409, 200] => ("b", "a"),
             ref other => panic!("{other:?}"),
         };
         assert_eq!(claims(run), json!({"jo@x.test": winner}));
-        assert!(run.item("app", (loser, "USER")).is_null());
+        assert!(run.item("app", (loser, "USER"))["email"].is_null());
     });
 }
 
@@ -132,8 +132,16 @@ fn old_users_get_their_claims_through_the_route_and_release_only_their_own() {
 }
 
 #[test]
+fn a_deleted_user_is_not_created_again() {
+    system(&[]).seeds([0]).run(|run| {
+        assert_eq!(set(run, &[("a", Some("jo@x.test"))]), [404]);
+        assert!(run.items("app").is_empty());
+    });
+}
+
+#[test]
 fn a_missing_misspelled_or_blank_address_is_refused_and_erases_nothing() {
-    system(&[]).run(|run| {
+    system(&[("a", None)]).run(|run| {
         assert_eq!(set(run, &[("a", Some("jo@x.test"))]), [200]);
         let before = run.items("app");
         let bodies = [json!({}), json!({"Email": "new@x.test"}), json!({"email": ""}), json!({"email": " "})];

@@ -92,7 +92,7 @@ class Laptop(unittest.TestCase):
 
     def assert_shows_an_order(self, shop, runner):
         client = shop.export(shop=address(runner, "place-order"), ledger=address(runner, "show-balance"))
-        self.assertIn("there is no such account", client.run(READ))
+        self.assertIn("urn:oncebox:not-found", client.run(READ))
         client.run(PLACE)
         runner.wait_for(r"book-order +OrderPlaced o-2 +applied, then duplicate")
         self.assertIn(documented(PAGE, '{"balance_cents"'), client.run(READ))

@@ -37,7 +37,7 @@ fn cents(run: &Run) -> Value {
 
 fn days_in_inbox(run: &Run) -> u64 {
     let expires_at = run.items("inbox")[0]["expires_at"].as_i64().unwrap();
-    (expires_at - run.kit().database().now().as_second() + 3600).unsigned_abs() / DAY
+    (expires_at - run.now().as_second() + 3600).unsigned_abs() / DAY
 }
 
 async fn monthly(month: String, outbox: Outbox, (): ()) -> Result<Vec<String>, CommitError> {

@@ -48,7 +48,7 @@ fn a_repeated_purchase_of_the_last_ticket_gets_its_first_response() {
         let answers = ["k-1", "k-1", "k-2"].map(|key| bought(run, key));
         assert_eq!(answers, [Some(json!("bought")), Some(json!("bought")), None]);
 
-        run.kit().memory().put_value("orders", json!({ "id": "show", "quantity": 5 }));
+        run.put("orders", json!({ "id": "show", "quantity": 5 }));
         assert!(["k-1", "k-2", "k-2"].iter().all(|key| bought(run, key).is_some()));
         assert_eq!(run.item("orders", "show")["quantity"], 4);
     });

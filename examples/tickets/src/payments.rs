@@ -28,8 +28,7 @@ async fn book(charge: Message<Charge>, reads: Reads, tables: Tables) -> Result<E
         return Err(Permanent::new("the payment has the amount 0").into());
     }
     let id = &charge.reference;
-    let found: Option<Reservation> = reads.get_item(&tables.reservations, id).await?;
-    let reservation = found.ok_or(Permanent::new("the reservation does not exist"))?;
+    let reservation: Reservation = reads.require(&tables.reservations, id).await?;
     match reservation.status.as_str() {
         "held" => {}
         "reserved" => return Err("the seats are not held yet".into()),

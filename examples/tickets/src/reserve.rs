@@ -28,12 +28,9 @@ async fn create(
         }
         // All buyers read this item, and `inventory` decides by it again, so it needs no check.
         let concerts = tables.concerts.unchecked();
-        let found: Option<Concert> = reads.get_item(&concerts, &order.concert_id).await?;
-        if found
-            .and_then(|concert| live(concert.organiser_id))
-            .is_none()
-        {
-            return Err(ApiError::new(404, "there is no such concert"));
+        let concert: Concert = reads.require(&concerts, &order.concert_id).await?;
+        if live(concert.organiser_id).is_none() {
+            return Err(ApiError::new(404, "the concert was deleted"));
         }
         let reservation_id = commit.new_id();
         let response = Json(json!({ "reservation_id": reservation_id }));

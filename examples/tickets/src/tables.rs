@@ -47,13 +47,12 @@ impl Tables {
     }
 
     pub async fn organiser(&self, reads: &Reads, id: &str) -> Result<String, HandlerError> {
-        let found: Option<Concert> = reads.get_item(&self.concerts, id).await?;
-        live(found.and_then(|concert| concert.organiser_id)).ok_or_else(no_concert)
+        let concert: Concert = reads.require(&self.concerts, id).await?;
+        live(concert.organiser_id).ok_or_else(no_concert)
     }
 
     pub async fn available(&self, reads: &Reads, id: &str) -> Result<u32, HandlerError> {
-        let found: Option<Stock> = reads.get_item(&self.concerts, id).await?;
-        let stock = found.ok_or_else(no_concert)?;
+        let stock: Stock = reads.require(&self.concerts, id).await?;
         live(stock.organiser_id).ok_or_else(no_concert)?;
         Ok(stock.available.unwrap_or(0))
     }

@@ -267,17 +267,18 @@ fn a_late_payment_needs_a_person() {
 }
 
 #[test]
-fn a_payment_for_something_unknown_needs_a_person() {
+fn a_payment_for_something_unknown_is_retried_and_credits_nobody() {
     let reservation = json!({
         "reservation_id": "r-1", "concert_id": "c-9", "status": "held",
         "customer": order(2)["customer"], "seats": order(2)["seats"],
     });
-    for (reference, error) in [("r-1", "the concert"), ("r-9", "the reservation")] {
+    for (reference, table) in [("r-1", "concerts"), ("r-9", "reservations")] {
         tables(2)
             .put("reservations", &reservation)
             .function(payments)
             .when(webhook(reference))
-            .then_quarantined(Reason::Permanent, &format!("{error} does not exist"));
+            .then_transient(&format!("{table:?} does not exist"))
+            .then_nothing_written();
     }
 }
 

@@ -70,12 +70,11 @@ async fn charge(event: Message<OrderPlaced>, tables: Tables) -> Result<Effects, 
 
 /// Returns what was charged for the order to the account that paid it.
 async fn refund(order_id: &str, reads: Reads, tables: Tables) -> Result<Effects, HandlerError> {
-    let charge = match reads.get_item(&tables.charges, order_id).await? {
-        // The queue keeps no order, so the charge may follow.
-        None => return Err(HandlerError::transient("the order is not charged, so there is nothing to refund yet")),
-        Some(Charge { refunded: true, .. }) => return Err(HandlerError::permanent("the order is refunded already")),
-        Some(charge) => charge,
-    };
+    // The queue keeps no order, so a refund that has overtaken its charge is retried.
+    let charge: Charge = reads.require(&tables.charges, order_id).await?;
+    if charge.refunded {
+        return Err(HandlerError::permanent("the order is refunded already"));
+    }
     let mark = tables.charges.item(order_id).set("refunded", true);
     Ok(change_balance(&tables, &charge.account_id, charge.amount_cents).apply(mark))
 }

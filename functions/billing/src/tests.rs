@@ -93,13 +93,13 @@ fn an_order_that_was_never_charged_is_not_refunded() {
     let account = item([("account_id", text("a-2")), ("balance_cents", number(0)), ("entries", number(0))]);
     let refused = billing().when(&placed("a-2", 450)).then_quarantined(Reason::Permanent, "does not exist");
     refused.kit().memory().put_item("accounts", account);
-    refused.when(&declined).then_transient("not charged").then_item("accounts", ["a-2"], balance_is(0, 0));
+    refused.when(&declined).then_transient("a required item").then_item("accounts", ["a-2"], balance_is(0, 0));
 }
 
 #[test]
 fn a_refund_that_arrives_before_the_charge_waits_for_it() {
     let declined = PaymentDeclined { line: line("a-1", 450), reason: "no funds".into() };
-    let early = billing().when(&declined).then_transient("not charged").then_nothing_written();
+    let early = billing().when(&declined).then_transient("a required item").then_nothing_written();
     let charged = early.when(&placed("a-1", 450)).then_applied().then_item("accounts", ["a-1"], balance_is(550, 1));
     charged.when(&declined).then_applied().then_item("accounts", ["a-1"], balance_is(1000, 2));
 }

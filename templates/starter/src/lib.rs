@@ -59,10 +59,7 @@ async fn show(
     State(orders): State<Table>,
     Path(order_id): Path<String>,
 ) -> Result<Json<OrderPlaced>, ApiError> {
-    match reads.get_item(&orders, order_id).await? {
-        Some(order) => Ok(Json(order)),
-        None => Err(ApiError::new(404, "there is no such order")),
-    }
+    Ok(Json(reads.require(&orders, order_id).await?))
 }
 
 #[derive(Deserialize)]

@@ -55,6 +55,8 @@ fn an_order_is_read_and_listed() {
     assert_eq!(api.body(), json!(order()));
     let api = api.when_requested(HttpRequest::get("/accounts/a-1/orders"));
     assert_eq!(api.body(), json!({ "items": [order()], "next": null }));
+    api.when_requested(HttpRequest::get("/orders/o-2"))
+        .then_status(404);
 }
 
 #[test]

@@ -96,7 +96,7 @@ fn the_pieces_of_an_interrupted_import_repeat_no_row() {
     system([]).run(|shop| {
         // The run of the whole file has ended after three parts, and one of their products is deleted since.
         shop.invoke(import_products, file("i-1", 0..75)).unwrap();
-        shop.kit().memory().put_value("products", json!({"sku": "p-60", "version": 2}));
+        shop.put("products", json!({"sku": "p-60", "version": 2}));
         for (first_part, rows) in [(2, 50..110), (0, 0..50)] {
             let mut piece = file("i-1", rows);
             piece["first_part"] = first_part.into();
@@ -202,7 +202,7 @@ fn the_failed_part_can_be_corrected_but_a_committed_one_cannot_change() {
         assert_eq!(rows_and_events(shop), (51, 50));
 
         let deleted_meanwhile = json!({"sku": "p-0", "version": 2});
-        shop.kit().memory().put_value("products", &deleted_meanwhile);
+        shop.put("products", &deleted_meanwhile);
         shop.invoke(import_products, file("i-1", (0..60).chain(61..100))).unwrap();
         assert_eq!(rows_and_events(shop), (100, 99));
         assert_eq!(shop.item("products", "p-0"), deleted_meanwhile);

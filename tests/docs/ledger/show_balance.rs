@@ -14,8 +14,7 @@ async fn show(
     State(accounts): State<Table>,
     Path(account_id): Path<String>,
 ) -> Result<Json<Account>, ApiError> {
-    let account = reads.get_item(&accounts, account_id).await?;
-    account.map(Json).ok_or(ApiError::new(404, "there is no such account"))
+    Ok(Json(reads.require(&accounts, account_id).await?))
 }
 
 pub fn show_balance(env: &Env) -> impl Function {

@@ -1,10 +1,12 @@
 use std::time::Duration;
 
 use oncebox::prelude::*;
+use oncebox_testing::ProviderResult::ResponseLost;
 use oncebox_testing::{Run, SqsMessage, Subscription, System};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
-use super::bank::{Bank, Turn, given};
+use super::{DECLINED, SUCCEEDED, bank, given};
 
 #[derive(Serialize, Deserialize)]
 struct ChargeDue {
@@ -34,7 +36,7 @@ struct Order {
 
 async fn cancel(event: Message<OrderCancelled>, reads: Reads, orders: Table) -> Result<Effects, HandlerError> {
     let order_id = event.order_id.clone();
-    let order: Order = reads.get_item(&orders, &order_id).await?.unwrap_or_default();
+    let order: Order = reads.require(&orders, &order_id).await?;
     if order.is_cancelled {
         return Ok(Effects::new());
     }
@@ -51,7 +53,7 @@ async fn charge(due: Message<ChargeDue>, orders: Table) -> Result<HttpCall, Hand
             return Ok(Effects::new().apply(orders.item(&order_id).set("is_declined", true)));
         }
         require_success(&response)?;
-        let order: Order = reads.get_item(&orders, &order_id).await?.unwrap_or_default();
+        let order: Order = reads.require(&orders, &order_id).await?;
         let effects = Effects::new().apply(orders.item(&order_id).set("is_charged", true));
         Ok(if order.is_cancelled { effects.emit(RefundDue { order_id }) } else { effects })
     }))
@@ -82,10 +84,14 @@ fn payments(env: &Env) -> impl Function {
 /// Both with the usual orders of delivery, and with a crash at every request.
 fn systems() -> [System; 2] {
     let system = || {
-        let system = given().table("orders", ["order_id"]).system();
-        system.function(payments, Subscription::all())
+        let given = given().table("orders", ["order_id"]).put("orders", json!({"order_id": "o-1"}));
+        given.system().function(payments, Subscription::all())
     };
     [system(), system().seeds(oncebox_tests::case(vec![2], vec![0, 1, 2, 100])).crash_at_every_request()]
+}
+
+fn paths(run: &Run) -> Vec<String> {
+    run.provider("BANK").carried_out().into_iter().map(|request| request.path).collect()
 }
 
 fn cancel_order(run: &mut Run, id: usize) {
@@ -96,11 +102,11 @@ fn cancel_order(run: &mut Run, id: usize) {
 fn check(cancellations: usize, is_retried: bool, is_declined: bool) {
     for system in systems() {
         system.run(|run| {
-            // Every message arrives twice.
-            let turns = std::iter::repeat_n(Turn::LosesAnswer, if is_retried { 2 } else { 0 });
-            let bank = Bank::with(turns, is_declined.then_some((402, ""))).serve(run, "idempotency-key");
+            let bank = bank(run, if is_declined { DECLINED } else { SUCCEEDED });
             run.publish(&ChargeDue { order_id: "o-1".into(), cents: 5 });
             if is_retried {
+                // Every message arrives twice.
+                bank.on_send(ResponseLost).on_send(ResponseLost);
                 run.wait(Duration::ZERO);
             }
             (0..cancellations).for_each(|id| cancel_order(run, id));
@@ -109,7 +115,7 @@ fn check(cancellations: usize, is_retried: bool, is_declined: bool) {
             run.settle();
 
             let expected = if is_declined { vec![] } else { vec!["/charges", "/refunds"] };
-            assert_eq!(bank.paths(), expected);
+            assert_eq!(paths(run), expected);
             assert_eq!(run.events::<RefundDue>().len(), usize::from(!is_declined));
             assert_eq!(run.item("orders", "o-1")["is_charged"] == true, !is_declined);
         });
@@ -128,6 +134,13 @@ fn two_cancellations_refund_once() {
 }
 
 #[test]
+fn a_cancellation_does_not_bring_back_a_deleted_order() {
+    let payments = given().table("orders", ["order_id"]).function(payments);
+    let late = payments.when(&OrderCancelled { order_id: "o-1".into() });
+    late.then_transient("does not exist").then_nothing_written();
+}
+
+#[test]
 fn a_declined_charge_is_not_refunded() {
     check(2, true, true);
 }
@@ -136,14 +149,14 @@ fn a_declined_charge_is_not_refunded() {
 fn a_second_cancellation_after_the_refund_does_nothing() {
     let [system, _] = systems();
     system.seeds([0]).run(|run| {
-        let bank = Bank::default().serve(run, "idempotency-key");
+        bank(run, SUCCEEDED);
         run.publish(&ChargeDue { order_id: "o-1".into(), cents: 5 });
         for id in 0..2 {
             run.settle();
             cancel_order(run, id);
         }
         run.settle();
-        assert_eq!(bank.paths(), ["/charges", "/refunds"]);
+        assert_eq!(paths(run), ["/charges", "/refunds"]);
     });
 }
 
@@ -153,10 +166,11 @@ fn a_charge_or_a_refund_that_fails_with_status_200_waits_for_an_operator() {
     for message in [due, SqsMessage::new(&RefundDue { order_id: "o-1".into() })] {
         let [system, _] = systems();
         system.seeds([0]).run(|run| {
-            Bank::with([], Some((200, r#"{"status": "failed"}"#))).serve(run, "idempotency-key");
+            bank(run, (200, r#"{"status": "failed"}"#));
             run.publish(message.clone());
             run.settle();
-            assert!(!run.quarantined().is_empty() && run.item("orders", "o-1").is_null());
+            assert!(!run.quarantined().is_empty());
+            assert_eq!(run.item("orders", "o-1"), json!({"order_id": "o-1"}));
         });
     }
 }

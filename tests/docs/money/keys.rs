@@ -1,10 +1,13 @@
 //! The key must be where the provider looks for it.
 
-use oncebox::call::{CallError, ClientCall};
-use oncebox_testing::{Run, SqsMessage, Subscription};
-use serde_json::json;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 
-use super::bank::{Bank, Turn, given};
+use oncebox::call::{CallError, ClientCall};
+use oncebox_testing::ProviderResult::ResponseLost;
+use oncebox_testing::{Run, SqsMessage, Subscription};
+
+use super::{SUCCEEDED, bank, given};
 use crate::orders::OrderPlaced;
 
 include!("../first_call_sample.rs");
@@ -41,37 +44,40 @@ fn a_provider_with_its_own_header_captures_once_only_if_the_call_names_that_head
             .put("orders", order("o-2"));
         let system = given.system().function(wire, Subscription::all());
         system.seeds([0, 1, 2]).run(|run| {
-            let bank = Bank::with([Turn::LosesAnswer], None).serve(run, "paypal-request-id");
+            let bank = bank(run, SUCCEEDED);
+            bank.idempotent("PayPal-Request-Id").on_send(ResponseLost);
             place_two(run);
             let booked = run.items("orders").iter().filter(|order| order["payment"] == "captured").count();
-            assert_eq!((bank.paths().len(), booked), (captures, 2));
+            assert_eq!((bank.carried_out().len(), booked), (captures, 2));
         });
     }
 }
 
 #[test]
 fn a_key_in_the_body_is_the_same_in_every_attempt_and_differs_between_consumers() {
-    let bank = Bank::default();
-    let charge = async |order: Message<OrderPlaced>, bank: Bank| {
+    type Keys = Arc<Mutex<Vec<String>>>;
+    let keys = Keys::default();
+    let charge = async |order: Message<OrderPlaced>, keys: Keys| {
         let lifetime = Duration::from_secs(24 * 3600);
         Ok::<_, HandlerError>(ClientCall::idempotent(
             "bank",
             lifetime,
             order.amount_cents,
-            async move |cents, key| {
-                let answer = bank.post("/charges", Some(&key), json!({"idempotency_key": key, "cents": cents}));
-                answer.map(drop).ok_or_else(|| CallError::unknown("no answer"))
+            async move |_cents, key| {
+                let mut keys = keys.lock().unwrap();
+                keys.push(key);
+                if keys.len() == 1 { Err(CallError::unknown("no answer")) } else { Ok(()) }
             },
         ))
     };
     let system = ["fees", "goods"].into_iter().fold(given().system(), |system, name| {
-        let bank = bank.clone();
-        system.function(move |env| env.consumer(name, bank.clone()).on(charge), ["OrderPlaced"])
+        let keys = keys.clone();
+        system.function(move |env| env.consumer(name, keys.clone()).on(charge), ["OrderPlaced"])
     });
     system.seeds([0, 1, 2]).run(|run| {
-        *bank.0.lock().unwrap() = Default::default();
-        bank.0.lock().unwrap().turns.push_back(Turn::LosesAnswer);
+        keys.lock().unwrap().clear();
         place_two(run);
-        assert_eq!(bank.cents(), 2 * 2 * 5);
+        let keys = keys.lock().unwrap();
+        assert_eq!((keys.len(), BTreeSet::from_iter(&*keys).len()), (2 * 2 + 1, 2 * 2));
     });
 }

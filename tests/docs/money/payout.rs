@@ -1,11 +1,12 @@
 use std::time::Duration;
 
 use oncebox::prelude::*;
+use oncebox_testing::ProviderResult::ResponseLost;
 use oncebox_testing::{Run, SqsMessage, Subscription, System};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::bank::{Bank, Turn, given};
+use super::{DECLINED, SUCCEEDED, bank, given};
 
 #[derive(Serialize, Deserialize)]
 struct PayoutRequested {
@@ -30,7 +31,7 @@ struct Account {
 
 async fn decide(event: Message<PayoutRequested>, reads: Reads, table: Table) -> Result<Effects, HandlerError> {
     let (payout_id, account_id) = (event.id().to_owned(), event.account_id.clone());
-    let Account { cents } = reads.get_item(&table, &account_id).await?.unwrap_or_default();
+    let Account { cents } = reads.require(&table, &account_id).await?;
     if cents <= 0 {
         return Ok(Effects::new());
     }
@@ -65,9 +66,6 @@ pub fn payouts(env: &Env) -> impl Function {
     env.consumer("payouts", accounts).http(env.provider("BANK")).on(decide).on(pay)
 }
 
-const DECLINED: Option<(u16, &str)> = Some((402, ""));
-const KEY: &str = "idempotency-key";
-
 /// Both with the usual orders of delivery, and with a crash at every request.
 fn systems() -> [System; 2] {
     let system = || {
@@ -83,19 +81,21 @@ fn request(id: &str) -> SqsMessage {
 }
 
 /// Returns the cents that the provider has paid, and those of the account.
-fn sums(run: &Run, bank: &Bank) -> (i64, i64) {
-    (bank.cents(), run.item("accounts", "a-1")["cents"].as_i64().unwrap())
+fn sums(run: &Run) -> (i64, i64) {
+    let payouts = run.provider("BANK").carried_out();
+    let paid = payouts.iter().map(|payout| payout.body["cents"].as_i64().unwrap()).sum();
+    (paid, run.item("accounts", "a-1")["cents"].as_i64().unwrap())
 }
 
 #[test]
 fn two_requests_that_cross_pay_the_balance_once() {
     for system in systems() {
         system.run(|run| {
-            let bank = Bank::default().serve(run, KEY);
+            bank(run, SUCCEEDED);
             run.publish(request("first"));
             run.publish(request("second"));
             run.settle();
-            assert_eq!(sums(run, &bank), (100, 0));
+            assert_eq!(sums(run), (100, 0));
         });
     }
 }
@@ -105,9 +105,10 @@ fn a_deposit_before_the_retry_of_a_lost_answer_stays_even_if_a_late_copy_arrives
     for system in systems() {
         system.run(|run| {
             // Every message arrives twice.
-            let bank = Bank::with([Turn::LosesAnswer, Turn::LosesAnswer], None).serve(run, KEY);
+            let bank = bank(run, SUCCEEDED);
+            bank.on_send(ResponseLost).on_send(ResponseLost);
             run.publish(request("first"));
-            while bank.cents() == 0 {
+            while bank.carried_out().is_empty() {
                 run.wait(Duration::from_secs(1));
             }
             let deposit = Table::new("accounts", ["account_id"]).item("a-1").add("cents", 5);
@@ -118,8 +119,11 @@ fn a_deposit_before_the_retry_of_a_lost_answer_stays_even_if_a_late_copy_arrives
 
             run.publish(request("first"));
             run.settle();
-            assert_eq!(sums(run, &bank), (100, 5));
-            assert_eq!(bank.bodies(), [json!({"payout_id": "first", "account_id": "a-1", "cents": 100})]);
+            assert_eq!(sums(run), (100, 5));
+            assert_eq!(
+                bank.carried_out()[0].body,
+                json!({"payout_id": "first", "account_id": "a-1", "cents": 100})
+            );
         });
     }
 }
@@ -128,13 +132,19 @@ fn a_deposit_before_the_retry_of_a_lost_answer_stays_even_if_a_late_copy_arrives
 fn a_declined_payout_returns_once_even_if_its_answer_is_lost() {
     for system in systems() {
         system.run(|run| {
-            let bank = Bank::with([Turn::LosesAnswer], DECLINED).serve(run, KEY);
+            bank(run, DECLINED).on_send(ResponseLost);
             run.publish(request("first"));
             run.publish(request("second"));
             run.settle();
-            assert_eq!(sums(run, &bank), (0, 100));
+            assert_eq!(sums(run), (0, 100));
         });
     }
+}
+
+#[test]
+fn a_deleted_account_is_neither_paid_out_nor_created() {
+    let payouts = given().table("accounts", ["account_id"]).function(payouts);
+    payouts.when(request("first")).then_transient("does not exist").then_nothing_written();
 }
 
 #[test]
@@ -142,19 +152,25 @@ fn the_refusal_of_a_retry_gives_no_paid_money_back() {
     for status in [400, 403, 409, 422, 429] {
         let [system, _] = systems();
         system.seeds([0, 1]).run(|run| {
-            let refusals = std::iter::repeat_n(Turn::Refuses(status, ""), 3);
-            let bank = Bank::with([Turn::LosesAnswer].into_iter().chain(refusals), None).serve(run, KEY);
+            // The provider refuses the retries before it looks up their key.
+            let bank = run.provider("BANK");
+            bank.on_send(ResponseLost).always(move |_| Response::new(status, ""));
             run.publish(request("first"));
-            run.settle();
-            assert_eq!(sums(run, &bank), (100, 0), "{status}");
+            run.wait(Duration::from_hours(1));
+            assert_eq!(sums(run), (100, 0), "{status}");
 
-            // A redrive sends the same key.
-            bank.0.lock().unwrap().turns.clear();
-            for message in run.quarantined() {
-                run.send("payouts", SqsMessage::body(message.body));
+            bank.always(|_| Response::new(200, SUCCEEDED.1));
+            if [400, 422].contains(&status) {
+                run.redrive();
             }
             run.settle();
-            assert_eq!(sums(run, &bank), (100, 0), "{status}");
+            let requests = bank.requests();
+            let keys = Vec::from_iter(requests.iter().map(|request| &request.headers()["idempotency-key"]));
+            assert!(
+                keys.iter().all(|key| *key == keys[0]) && run.items("pending-calls").is_empty(),
+                "{status}"
+            );
+            assert_eq!(run.item("accounts", "a-1")["cents"], 0, "{status}");
         });
     }
 }
@@ -165,10 +181,11 @@ fn a_failed_payout_with_status_200_returns_and_a_pending_one_waits_for_an_operat
     {
         let [system, _] = systems();
         system.seeds([0]).run(|run| {
-            let bank = Bank::with([], Some((200, body))).serve(run, KEY);
+            bank(run, (200, body));
             run.publish(request("first"));
             run.settle();
-            assert_eq!((sums(run, &bank), run.quarantined().len().min(1)), ((0, cents), quarantined));
+            assert_eq!((sums(run).1, run.quarantined().len().min(1)), (cents, quarantined));
+            assert_eq!(run.provider("BANK").carried_out().len(), 1);
         });
     }
 }
@@ -192,13 +209,13 @@ fn a_declined_payout_returns_what_was_sent_even_if_the_handler_would_now_send_le
         .put("accounts", json!({"account_id": "a-1", "cents": 100}));
     given.system().function(changing, Subscription::all()).seeds([0]).run(|run| {
         set(100);
-        let bank = Bank::with([Turn::LosesAnswer, Turn::LosesAnswer], DECLINED).serve(run, KEY);
+        bank(run, DECLINED).on_send(ResponseLost).on_send(ResponseLost);
         run.publish(request("first"));
         while run.provider("BANK").requests().is_empty() {
             run.wait(Duration::from_secs(1));
         }
         set(60);
         run.settle();
-        assert_eq!(sums(run, &bank), (0, 100));
+        assert_eq!(sums(run), (0, 100));
     });
 }

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use oncebox::call::CallError;
 use oncebox::prelude::*;
+use oncebox_testing::ProviderResult::ResponseLost;
 use serde::Deserialize;
 
-use super::bank::{Bank, Turn, given};
+use super::{SUCCEEDED, bank, given};
 use crate::orders::OrderPlaced;
 
 #[derive(Deserialize)]
@@ -44,16 +45,19 @@ fn only_the_refusal_that_the_provider_has_stored_counts_as_sold_out() {
         .system()
         .function(wire, oncebox_testing::Subscription::all())
         .seeds([0, 1, 2]);
-    for (refusal, status, bookings) in
-        [(None, "booked", 1), (Some((409, r#"{"code": "sold_out"}"#)), "sold out", 0)]
+    for (answer, status, bookings) in
+        [(SUCCEEDED, "booked", 1), ((409, r#"{"code": "sold_out"}"#), "sold out", 0)]
     {
         system.run(|run| {
-            let in_use = [r#"{"code": "key_in_use"}"#, "<html>", ""].map(|body| Turn::Refuses(409, body));
-            let bank = Bank::with([Turn::LosesAnswer].into_iter().chain(in_use), refusal);
-            let bank = bank.serve(run, "idempotency-key");
+            let bank = bank(run, answer);
+            bank.on_send(ResponseLost);
+            for in_use in [r#"{"code": "key_in_use"}"#, "<html>", ""] {
+                bank.on_send(Response::new(409, in_use));
+            }
             run.publish(&OrderPlaced { order_id: "o-1".into(), account_id: "a-1".into(), amount_cents: 5 });
             run.settle();
-            assert_eq!((&run.item("orders", "o-1")["status"], bank.paths().len()), (&status.into(), bookings));
+            assert_eq!(run.item("orders", "o-1")["status"], status);
+            assert_eq!((bank.carried_out().len(), bank.unused()), (bookings, 0));
         });
     }
 }

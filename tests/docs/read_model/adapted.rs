@@ -142,7 +142,7 @@ fn with_the_advice_for_rows_with_a_type_a_deleted_product_leaves_both_copies() {
         assert_eq!(Vec::from_iter(index.documents().into_keys()), ["gone", "kept"]);
 
         // This is what `tombstones.sh` writes.
-        run.kit().memory().put_value("products", json!({ "sku": "gone", "version": 1 }));
+        run.put("products", json!({ "sku": "gone", "version": 1 }));
         take_snapshot(run);
         assert_eq!(Vec::from_iter(index.documents().into_keys()), ["kept"]);
         assert_eq!(run.item("counts", "lamps")["products"], 1);

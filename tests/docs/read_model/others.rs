@@ -171,7 +171,7 @@ fn an_order_shows_the_current_holder_of_its_customers_id() {
             (json!({ "id": "c-1", "version": 3 }), None),
             (json!({ "id": "c-1", "name": "Carl" }), Some("Carl")),
         ] {
-            run.kit().memory().put_value("customers", customer);
+            run.put("customers", customer);
             let order: Value = run.request(api, HttpRequest::get("/o-1")).json().unwrap();
             assert_eq!(order, json!({ "id": "o-1", "customer": shown }));
         }

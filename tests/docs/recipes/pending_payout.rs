@@ -1,6 +1,5 @@
 //! docs/how-to/settle-a-pending-payout.md
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use oncebox::prelude::*;
@@ -59,8 +58,7 @@ async fn on_webhook(
 
 /// Books the first final status, whether the response or a webhook brings it.
 async fn book(report: &PayoutReported, reads: &Reads, app: &Tables) -> Result<Effects, HandlerError> {
-    let payout: Option<Payout> = reads.get_item(&app.payouts, &report.payout_id).await?;
-    let payout = payout.ok_or(HandlerError::permanent("the payout is unknown"))?;
+    let payout: Payout = reads.require(&app.payouts, &report.payout_id).await?;
     if report.status == Status::Pending || report.status == payout.status {
         return Ok(Effects::new());
     }
@@ -100,6 +98,7 @@ fn report(status: Status) -> PayoutReported {
 /// Starts a payout, for which the bank responds with this status.
 fn start(run: &mut Run, status: Status) {
     run.provider("BANK")
+        .idempotent("Idempotency-Key")
         .always(move |_| Response::new(200, json!(report(status)).to_string()));
     run.publish(&PayoutDue { payout_id: "p-1".into(), cents: 100 });
 }
@@ -108,9 +107,7 @@ fn start(run: &mut Run, status: Status) {
 fn assert_booked(run: &Run, status: Status, cents_returned: u64) {
     assert_eq!(run.item("payouts", "p-1")["status"], json!(status));
     assert_eq!(run.item("accounts", "a-1")["cents"], cents_returned);
-    let requests = run.provider("BANK").requests();
-    let keys: BTreeSet<_> = requests.iter().map(|each| each.headers()["idempotency-key"].as_bytes()).collect();
-    assert_eq!(keys.len(), 1);
+    assert_eq!(run.provider("BANK").carried_out().len(), 1);
 }
 
 #[test]

@@ -48,8 +48,7 @@ async fn approve(
         return Ok(Effects::new());
     }
 
-    let milestone: Option<Milestone> = reads.get_item(&app.milestones, &id).await?;
-    let Milestone { cents } = milestone.ok_or(HandlerError::transient("the milestone does not exist yet"))?;
+    let Milestone { cents } = reads.require(&app.milestones, &id).await?;
     Ok(Effects::new()
         .apply(app.payouts.insert(&Payout { id: id.clone() }))
         .apply(app.milestones.item(&id).set("is_paid", true).add("version", 1))

@@ -29,7 +29,7 @@ pub fn consumer(env: &Env) -> impl Function {
 }
 
 async fn charge(event: Message<OrderPlaced>, reads: Reads, (orders, accounts): (Table, Table)) -> Result<Effects, HandlerError> {
-    let order: OrderPlaced = reads.get_item(&orders, &event.order_id).await?.ok_or(HandlerError::transient("no order"))?;
+    let order: OrderPlaced = reads.require(&orders, &event.order_id).await?;
     Ok(Effects::new().apply(accounts.item(&order.account_id).subtract("balance_cents", order.amount_cents)))
 }
 """

@@ -38,7 +38,7 @@ def balance(ledger, account):
             return json.load(response)["balance_cents"]
     except HTTPError as refusal:
         with refusal:
-            assert (refusal.code, json.load(refusal).get("detail")) == (404, "there is no such account"), refusal
+            assert (refusal.code, json.load(refusal).get("type")) == (404, "urn:oncebox:not-found"), refusal
         return None
 
 

@@ -35,7 +35,7 @@ fn a_scan_continues_after_pages_without_a_product() {
     with_rows(3).run(|run| {
         for n in 0..997 {
             let order = json!({ "sku": format!("order-{n}"), "kind": "order", "version": "v2" });
-            run.kit().memory().put_value("products", order);
+            run.put("products", order);
         }
         assert_eq!(snapshot(run), json!({ "after": null, "rows": 3 }));
         assert_eq!(
@@ -59,7 +59,7 @@ fn a_scan_continues_after_pages_without_a_product() {
 fn a_scan_names_the_field_that_does_not_fit_and_quotes_neither_key_nor_value() {
     with_rows(3).run(|run| {
         let row = json!({ "sku": "secret", "name": "secret", "version": "secret" });
-        run.kit().memory().put_value("products", row);
+        run.put("products", row);
         let error = run.invoke(catalog::snapshot, json!({})).unwrap_err();
         assert!(
             error.to_string().contains("`version` must be u64"),
