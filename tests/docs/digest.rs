@@ -54,7 +54,6 @@ pub fn digests(env: &Env) -> impl Function {
 }
 
 mod tests {
-    use std::collections::BTreeMap;
 
     use oncebox_testing::{Given, Run, Subscription, System};
 
@@ -88,7 +87,7 @@ mod tests {
     fn every_note_is_mailed_once_despite_an_outage_and_a_crash_at_every_request() {
         oncebox_tests::case(system().seeds([0]), system()).crash_at_every_request().run(|run| {
             let provider = run.provider("MAIL");
-            provider.always(|_| Response::new(503, ""));
+            provider.idempotent("Idempotency-Key").always(|_| Response::new(503, ""));
             add(run, "a");
             add(run, "b");
             for _ in 0..60 {
@@ -99,19 +98,14 @@ mod tests {
             add(run, "c");
             run.wait(Duration::ZERO);
 
-            let refused = provider.requests().len();
-            assert!(refused > 0);
+            assert!(!provider.requests().is_empty());
             provider.always(|_| Response::new(200, ""));
             run.wait(60 * MINUTE);
 
-            // The provider sends one mail for each key that it has accepted.
-            let mut mails = BTreeMap::new();
-            for request in &provider.requests()[refused..] {
-                let digest: Digest =
-                    serde_json::from_slice(request.body().unwrap().as_bytes().unwrap()).unwrap();
-                mails.entry(request.headers()["idempotency-key"].clone()).or_insert(digest.notes);
+            let mut notes = Vec::new();
+            for mail in provider.carried_out() {
+                notes.extend(serde_json::from_value::<Digest>(mail.body).unwrap().notes);
             }
-            let mut notes = Vec::from_iter(mails.into_values().flatten());
             notes.sort();
             assert_eq!(notes, ["a", "b", "c"]);
             assert!(run.items("digests").is_empty());

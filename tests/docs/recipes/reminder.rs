@@ -1,6 +1,5 @@
 //! docs/how-to/send-a-reminder.md
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::extract::{Path, State};
@@ -87,22 +86,17 @@ fn book(run: &mut Run, day_of_january: u8, key: &str) {
 }
 
 fn emails(run: &Run) -> usize {
-    let requests = run.provider("EMAIL").requests();
-    requests
-        .iter()
-        .map(|each| each.headers()["idempotency-key"].as_bytes())
-        .collect::<BTreeSet<_>>()
-        .len()
+    run.provider("EMAIL").carried_out().len()
 }
 
 #[test]
 fn one_reminder_is_sent_also_after_a_lost_response_and_another_save() {
     system().run(|run| {
-        run.provider("EMAIL").on_send(ProviderResult::ResponseLost);
+        run.provider("EMAIL").idempotent("Idempotency-Key").on_send(ProviderResult::ResponseLost);
         book(run, 17, "first");
-        run.wait(DAY - HOUR);
+        run.wait_until("2027-01-16T07:00Z");
         assert_eq!(emails(run), 0);
-        run.wait(2 * HOUR);
+        run.wait_until("2027-01-16T09:00Z");
         book(run, 17, "second");
         run.wait(2 * DAY);
         assert_eq!(emails(run), 1);
