@@ -4,6 +4,7 @@ mod cancellation;
 mod keys;
 mod payout;
 mod refusals;
+mod withdrawal;
 
 use oncebox::http::Response;
 use oncebox_testing::{Given, Run, ScriptedTransport};

@@ -137,3 +137,24 @@ fn no_reminder_follows_its_appointment() {
         assert_eq!(emails(run), 0);
     });
 }
+
+#[test]
+fn a_late_reminder_is_withdrawn_or_else_quarantined_if_it_may_have_been_sent() {
+    for is_sent in [false, true] {
+        system().seeds([0]).run(|run| {
+            let email = run.provider("EMAIL");
+            run.wait(HOUR);
+            book(run, 16, "first");
+            if is_sent {
+                email.idempotent("Idempotency-Key").always(|_| ProviderResult::ResponseLost);
+                run.wait(HOUR);
+            }
+            email.down_for(DAY);
+            run.settle();
+            assert_eq!(
+                (email.carried_out().len(), run.quarantined().is_empty()),
+                (usize::from(is_sent), !is_sent)
+            );
+        });
+    }
+}

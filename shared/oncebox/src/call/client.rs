@@ -117,10 +117,11 @@ impl ClientCall {
     ///
     /// A handler that reads and returns a call with `then` is blocked, because two events that read one balance would both pay it
     /// out. Let one handler change the item and emit an event, and build the call from that event alone. That is rule 3 of the
-    /// manual's "Write a consumer".
+    /// manual's five rules.
     ///
-    /// Data that decides nothing, such as an address, can come from an [unchecked](crate::dynamodb::Table::unchecked) table. Such a
-    /// read guards no write of `then`, so read the item again with the `Reads` that `then` gets.
+    /// That handler can still read an [unchecked](crate::dynamodb::Table::unchecked) table for data that decides nothing, such as an
+    /// address, or to withdraw its call by returning `None`. Such a read can be out of date, and guards no write of `then`. So read the
+    /// item again with the `Reads` that `then` gets.
     ///
     /// [`Response::json`] returns the output, which can have 128 KiB as JSON, and [`Response::request_body`] has the
     /// stored input of an idempotent call. A clone of `then` can run again, so it must only return effects.

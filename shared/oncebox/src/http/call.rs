@@ -77,10 +77,11 @@ impl HttpCall {
     ///
     /// A handler that reads and returns a call with `then` is blocked, because two events that read one balance would both pay it
     /// out. Let one handler change the item and emit an event, and build the request from that event alone. That is rule 3 of the
-    /// manual's "Write a consumer".
+    /// manual's five rules.
     ///
-    /// Data that decides nothing, such as an address, can come from an [unchecked](crate::dynamodb::Table::unchecked) table. Such a
-    /// read guards no write of `then`, so read the item again with the `Reads` that `then` gets.
+    /// That handler can still read an [unchecked](crate::dynamodb::Table::unchecked) table for data that decides nothing, such as an
+    /// address, or to withdraw its call by returning `None`. Such a read can be out of date, and guards no write of `then`. So read the
+    /// item again with the `Reads` that `then` gets.
     ///
     /// Write it as `async move |response, reads| …`. A clone of it can run again, so it must only return effects. An error retries or quarantines the event, but
     /// the provider does not carry out the call again. If a rejection should lead to a new call, report it in

@@ -54,8 +54,8 @@ mistakes! {
          closure whose commit depends on it.";
     ReadBeforeCall = "read-before-call", Stop,
         "Decide first, then call: commit the decision with an event, and let the handler of that event make the call, as \
-         docs/how-to/http-calls.md#decide-first-then-call shows. Only if the data decides nothing, such as an address, read it \
-         through table.unchecked().";
+         docs/how-to/http-calls.md#decide-first-then-call shows. Read through table.unchecked() only if the data decides nothing, \
+         such as an address, or if it only withdraws the call, as docs/how-to/http-calls.md#withdraw-a-call shows.";
     TooManyChecks = "too-many-checks", Stop,
         "Read fewer items, or read those that may be out of date at the commit through table.unchecked().";
 
