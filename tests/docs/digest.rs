@@ -113,6 +113,24 @@ mod tests {
     }
 
     #[test]
+    fn every_note_is_mailed_once_in_a_backlog_beside_a_second_consumer() {
+        let given = Given::new()
+            .strict()
+            .table("digests", ["user_id"])
+            .setting("MAIL_URL", "https://mail.test");
+        let system = given.system().function(digests, Subscription::all().delay(60 * MINUTE));
+        crate::timers::with_second_consumer::<DigestDue>(system).seeds([0, 1]).run(|run| {
+            for note in ["a", "b", "c"] {
+                add(run, note);
+                run.wait(40 * MINUTE);
+            }
+            run.wait(300 * MINUTE);
+            let notes = Vec::from_iter(run.events::<Digest>().into_iter().flat_map(|digest| digest.notes));
+            assert_eq!(notes, ["a", "b", "c"]);
+        });
+    }
+
+    #[test]
     fn empty_equal_and_escaped_notes_are_all_mailed() {
         let escaped = "\"\u{1}é".repeat(5000);
         let notes = ["", "", &escaped, &escaped, &escaped];

@@ -47,8 +47,8 @@ struct Account {
 }
 
 async fn suspend(due: Message<InvoiceDue>, reads: Reads, app: Billing) -> Result<Effects, HandlerError> {
-    let invoice: Invoice = reads.get_item(&app.invoices, &due.id).await?.unwrap_or_default();
-    if invoice.is_paid {
+    let invoice: Option<Invoice> = reads.get_item(&app.invoices, &due.id).await?;
+    if invoice.is_none_or(|invoice| invoice.is_paid) {
         return Ok(Effects::new());
     }
     Ok(Effects::new().apply(app.accounts.item(&due.id).set("is_suspended", true)))

@@ -5,6 +5,8 @@ use oncebox::prelude::*;
 use oncebox_testing::{Given, Run, Subscription, System};
 use serde::{Deserialize, Serialize};
 
+use crate::timers::with_second_consumer;
+
 #[derive(Serialize, Deserialize)]
 struct OrderPaid {
     order_id: String,
@@ -82,7 +84,8 @@ fn advance(order_id: String, saga: &Saga, sagas: &Table) -> Result<Effects, Hand
 }
 
 async fn time_out(event: Message<WaitEnded>, reads: Reads, sagas: Table) -> Result<Effects, HandlerError> {
-    let saga: Saga = reads.get_item(&sagas, &event.order_id).await?.unwrap_or_default();
+    let saga: Option<Saga> = reads.get_item(&sagas, &event.order_id).await?;
+    let Some(saga) = saga.filter(|saga| !saga.has_ended) else { return Ok(Effects::new()) };
     let failed = OrderFailed { order_id: event.order_id.clone(), needs_refund: saga.is_paid };
     Ok(Effects::new().apply(sagas.item(&event.order_id).set("has_ended", true)).emit(failed))
 }
@@ -140,6 +143,20 @@ fn an_order_whose_second_event_races_its_timer_has_one_result() {
         shop.wait(Duration::from_secs(2 * 3600));
         let expected = if shop.quarantined().is_empty() { (1, 0) } else { (0, 1) };
         assert_eq!((shop.events::<OrderReady>().len(), shop.events::<OrderFailed>().len()), expected);
+    });
+}
+
+#[test]
+fn an_order_has_one_result_beside_a_second_consumer_of_its_timer() {
+    let slow = Subscription::all().delay(Duration::from_mins(10));
+    let system = Given::new().strict().table("sagas", ["order_id"]).system().function(fulfilment, slow);
+    with_second_consumer::<WaitEnded>(system).run(|shop| {
+        shop.publish(&OrderPaid { order_id: "o-1".into() });
+        shop.wait(Duration::from_mins(65));
+        shop.publish(&OrderPacked { order_id: "o-1".into() });
+        shop.wait(Duration::from_hours(2));
+        assert_eq!(shop.events::<WaitEnded>().len(), 1);
+        assert_eq!((shop.events::<OrderReady>().len(), shop.events::<OrderFailed>().len()), (1, 0));
     });
 }
 

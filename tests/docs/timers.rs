@@ -19,6 +19,7 @@ struct PaymentReceived {
 #[derive(Serialize, Deserialize)]
 struct HoldEnded {
     id: String,
+    ends_at: Timestamp,
 }
 oncebox::event!(SeatsReserved = "SeatsReserved", aggregate "Reservation", id id);
 oncebox::event!(PaymentReceived = "PaymentReceived", aggregate "Reservation", id id);
@@ -47,7 +48,8 @@ async fn hold(event: Message<SeatsReserved>, reads: Reads, table: Table) -> Resu
     }
     let held = table.item(&event.id).set("status", "held").set("ends_at", ends_at);
     // A name has one timer for each entity, so this moves an earlier one.
-    Ok(Effects::new().apply(held).schedule("unpaid", ends_at, HoldEnded { id: event.id.clone() }))
+    let ended = HoldEnded { id: event.id.clone(), ends_at };
+    Ok(Effects::new().apply(held).schedule("unpaid", ends_at, ended))
 }
 
 async fn pay(event: Message<PaymentReceived>, reads: Reads, table: Table) -> Result<Effects, HandlerError> {
@@ -59,8 +61,11 @@ async fn pay(event: Message<PaymentReceived>, reads: Reads, table: Table) -> Res
     Ok(Effects::new().apply(paid).cancel::<HoldEnded>(&event.id, "unpaid"))
 }
 
-async fn expire(event: Message<HoldEnded>, table: Table) -> Result<Effects, HandlerError> {
-    // A timer can be hours late, so a reminder must test that its occasion is after `event.now()`.
+async fn expire(event: Message<HoldEnded>, reads: Reads, table: Table) -> Result<Effects, HandlerError> {
+    let found: Option<Reservation> = reads.get_item(&table, &event.id).await?;
+    if !found.is_some_and(|found| found.status == "held" && found.ends_at == Some(event.ends_at)) {
+        return Ok(Effects::new());
+    }
     // Store the result even if you mainly emit an event, or `pay` would still find the reservation held.
     Ok(Effects::new().apply(table.item(&event.id).set("status", "expired")))
 }
@@ -77,37 +82,11 @@ oncebox::event!(Tick = "Tick", aggregate "Meter", id id);
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-async fn charge(event: Message<Tick>, meters: Table) -> Result<Effects, HandlerError> {
-    let due = event.occurred_at().unwrap_or(event.now());
-    let charged = meters.item(&event.id).add("hours", 1);
-    Ok(Effects::new().apply(charged).schedule("hourly", due + HOUR, Tick::clone(&event)))
-}
-
-async fn poll(event: Message<Tick>, meters: Table) -> Result<Effects, HandlerError> {
-    let mut next = event.occurred_at().unwrap_or(event.now()) + HOUR;
-    while next <= event.now() {
-        next += HOUR;
-    }
-    let polled = meters.item(&event.id).add("polls", 1);
-    Ok(Effects::new().apply(polled).schedule("hourly", next, Tick::clone(&event)))
-}
-
-#[test]
-fn one_timer_catches_up_and_the_other_skips() {
-    let meters = |env: &Env| env.consumer("meters", env.table("METERS_TABLE", ["id"]));
-    let meter = json!({ "id": "m-1" });
-    let system = || Given::new().strict().table("meters", ["id"]).put("meters", &meter).system().seeds([0]);
-    let catching_up = system().function(move |env| meters(env).on(charge), Subscription::all());
-    let skipping = system().function(move |env| meters(env).on(poll), Subscription::all());
-    for (system, counter, ticks) in [(catching_up, "hours", 5), (skipping, "polls", 1)] {
-        system.run(|shop| {
-            let start = shop.now();
-            shop.publish(SqsMessage::new(&Tick { id: "m-1".into() }).age(HOUR * 9 / 2));
-            shop.settle();
-            assert_eq!(shop.item("meters", "m-1")[counter], ticks);
-            assert_eq!(shop.kit().timers()[0].due_at, (start + HOUR / 2).as_millisecond());
-        });
-    }
+/// Adds a consumer that claims each event of a timer at once, so that no cancel drops it.
+pub fn with_second_consumer<E: Event>(system: System) -> System {
+    // It needs an effect, but no table and no event.
+    let claim = async |_: Message<E>| Ok::<_, HandlerError>(Effects::new().cancel::<Tick>("nobody", "nothing"));
+    system.function(move |env| env.consumer("second", ()).on(claim), [E::TYPE])
 }
 
 /// The end of a hold that begins with the kit's clock.
@@ -141,6 +120,27 @@ fn a_timer_that_has_fired_before_it_was_moved_or_cancelled_ends_no_hold() {
             results.insert(found);
         });
         assert_eq!(results, [status, "expired"].map(String::from).into());
+    }
+}
+
+#[test]
+fn a_payment_or_an_extension_in_a_backlog_wins_beside_a_second_consumer() {
+    for status in ["held", "paid"] {
+        let system = Given::new().strict().table("reservations", ["id"]).system();
+        let system = system.function(holds, Subscription::all().delay(HOUR));
+        with_second_consumer::<HoldEnded>(system).seeds([0]).run(|shop| {
+            shop.publish(&SeatsReserved { id: "r-1".into() });
+            shop.wait(HOUR / 6);
+            match status {
+                "held" => shop.publish(&SeatsReserved { id: "r-1".into() }),
+                _ => shop.publish(&PaymentReceived { id: "r-1".into() }),
+            }
+            // The first timer is overdue when it is set, and its event arrives another hour later.
+            shop.wait(2 * HOUR - HOUR / 12);
+            assert_eq!(shop.item("reservations", "r-1")["status"], status);
+            shop.wait(HOUR);
+            assert_eq!(shop.item("reservations", "r-1")["status"] == "expired", status == "held");
+        });
     }
 }
 

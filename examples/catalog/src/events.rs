@@ -19,5 +19,15 @@ oncebox::event!(ProductSnapshot = "ProductSnapshot", aggregate "Product", id pro
 #[derive(Serialize, Deserialize)]
 pub struct DocumentOutdated {
     pub sku: String,
+    /// The name of the timer that has this event.
+    #[serde(default = "first_timer")]
+    pub timer: String,
 }
 oncebox::event!(DocumentOutdated = "DocumentOutdated", aggregate "Product", id sku);
+
+/// The names of the timers that send a product again.
+pub const RESEND: [&str; 2] = ["resend", "resend-again"];
+
+fn first_timer() -> String {
+    RESEND[0].to_owned()
+}

@@ -1,5 +1,5 @@
 use super::document::document;
-use super::events::{DocumentOutdated, ProductChanged, ProductSnapshot};
+use super::events::{DocumentOutdated, ProductChanged, ProductSnapshot, RESEND};
 use super::product::Product;
 use oncebox::{call::CallError, http::Method, prelude::*};
 use std::time::Duration;
@@ -9,18 +9,27 @@ pub fn search(env: &Env) -> impl Function {
     // A row can change during its call. `compare` or the event of that change then sends it again.
     env.consumer("search", env.table("PRODUCTS_TABLE", ["sku"]).unchecked())
         .http(env.provider("SEARCH"))
-        .on(send::<ProductChanged>)
-        .on(send::<ProductSnapshot>)
-        .on(send::<DocumentOutdated>)
+        .on(changed::<ProductChanged>)
+        .on(changed::<ProductSnapshot>)
+        .on(outdated)
 }
 
+type Handled = Result<Option<HttpCall>, HandlerError>;
+
 /// The event only says which row to send.
-async fn send<E: Event>(
-    event: Message<E>,
-    reads: Reads,
-    products: Table,
-) -> Result<Option<HttpCall>, HandlerError> {
-    let Some(row) = Product::read(&E::aggregate_id(&event), &reads, &products).await? else {
+async fn changed<E: Event>(event: Message<E>, reads: Reads, products: Table) -> Handled {
+    send(&E::aggregate_id(&event), RESEND[0], reads, products).await
+}
+
+/// A handler cannot set its own timer again after another commit has set it, so it sets the other one.
+async fn outdated(event: Message<DocumentOutdated>, reads: Reads, products: Table) -> Handled {
+    let other = RESEND[usize::from(event.timer == RESEND[0])];
+    send(&event.sku, other, reads, products).await
+}
+
+/// Sends the current row. `timer` sends it again if it changes meanwhile.
+async fn send(sku: &str, timer: &'static str, reads: Reads, products: Table) -> Handled {
+    let Some(row) = Product::read(sku, &reads, &products).await? else {
         return Ok(None);
     };
     let document = (!row.is_deleted()).then(|| document(&row));
@@ -36,7 +45,7 @@ async fn send<E: Event>(
     Ok(Some(call.then(move |response, reads| {
         // A retry can send the stored request of an older row.
         let was_sent = serde_json::from_slice(response.request_body()).ok() == document;
-        compare(row, was_sent, reads, products)
+        compare(row, was_sent, timer, reads, products)
     })))
 }
 
@@ -52,6 +61,7 @@ fn refuse_failed_put(response: &Response) -> Result<(), CallError> {
 async fn compare(
     row: Product,
     was_sent: bool,
+    timer: &str,
     reads: Reads,
     products: Table,
 ) -> Result<Effects, HandlerError> {
@@ -59,5 +69,9 @@ async fn compare(
     if was_sent && Product::read(&sku, &reads, &products).await? == Some(row) {
         return Ok(Effects::new());
     }
-    Ok(Effects::new().schedule("resend", Duration::from_secs(5), DocumentOutdated { sku }))
+    let event = DocumentOutdated {
+        sku,
+        timer: timer.to_owned(),
+    };
+    Ok(Effects::new().schedule(timer, Duration::from_secs(5), event))
 }

@@ -53,7 +53,7 @@ async fn expire(
 ) -> Result<Effects, HandlerError> {
     let id = &event.reservation_id;
     let found: Option<Reservation> = reads.get_item(&tables.reservations, id).await?;
-    let Some(reservation) = found else {
+    let Some(reservation) = found.filter(|found| found.status == "held") else {
         return Ok(Effects::new());
     };
     let concert = tables.concerts.item(reservation.concert_id);

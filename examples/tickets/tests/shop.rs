@@ -3,6 +3,7 @@ mod manual;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use oncebox::prelude::*;
 use oncebox::quarantine::Reason;
 use oncebox_testing::{
     Fault, Given, HttpRequest, ProviderResult, SqsMessage, Subscription, System,
@@ -61,6 +62,35 @@ fn a_payment_that_races_the_end_of_its_hold_keeps_the_seats_or_is_refunded() {
         statuses.insert(status);
     });
     assert_eq!(statuses.len(), 2, "{statuses:?}");
+}
+
+#[test]
+fn paid_seats_stay_sold_beside_a_second_consumer_of_the_timer() {
+    let count = async |_: Message<HoldEnded>, counts: Table| {
+        Ok(Effects::new().apply(counts.item("holds").add("ended", 1).or_create()))
+    };
+    let counter = move |env: &Env| {
+        let counts = env.table("COUNTS_TABLE", ["id"]);
+        env.consumer("counter", counts).on(count)
+    };
+    let backlog = Duration::from_hours(1);
+    tables(3)
+        .table("counts", ["id"])
+        .system()
+        .function(inventory, Subscription::all().delay(backlog))
+        .function(payments, Subscription::none())
+        .function(counter, ["HoldEnded"])
+        .run(|shop| {
+            let response = shop.request(reserve, post("key-1", order(2)));
+            let response: Value = response.json().unwrap();
+            let id = response["reservation_id"].as_str().unwrap();
+            shop.wait(backlog + 2 * HOLD);
+            shop.send("payments", webhook(id));
+            shop.wait(2 * backlog);
+            assert_eq!(shop.item("counts", "holds")["ended"], 1);
+            assert_eq!(shop.item("reservations", id)["status"], "paid");
+            assert_eq!(shop.item("concerts", "c-1")["available"], 1);
+        });
 }
 
 /// The functions and subscriptions of `template.yaml`.

@@ -35,7 +35,7 @@ async fn grant(job: Message<BonusDue>, reads: Reads, app: Table) -> Result<Effec
     let rest = BonusDue { after: page.next, page: job.page + 1, ..BonusDue::clone(&job) };
     Ok(match rest.after {
         None => effects,
-        Some(_) if job.page.is_multiple_of(20) => effects.schedule("rest", Duration::from_secs(1), rest),
+        Some(_) if job.page.is_multiple_of(20) => effects.emit_at(Duration::from_secs(1), rest),
         Some(_) => effects.emit(rest),
     })
 }
@@ -83,10 +83,10 @@ fn a_job_survives_a_crash_around_an_event_a_timer_and_its_end() {
 }
 
 #[test]
-fn two_jobs_for_one_list_keep_their_own_timers() {
+fn two_jobs_with_one_id_keep_their_own_timers() {
     system(26).seeds([0, 100]).run(|shop| {
         shop.publish(&job("j-1", 20));
-        shop.publish(&job("j-2", 20));
+        shop.publish(&job("j-1", 20));
         assert_eq!(members_with(20, shop), 26);
     });
 }

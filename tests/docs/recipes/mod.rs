@@ -1,5 +1,6 @@
 //! The short recipes. Their systems have the starter's subscription, which delivers every event.
 
+mod daily_job;
 mod gapless_numbers;
 mod monthly_job;
 mod once_per_order;

@@ -50,9 +50,15 @@ async fn cancel(commit: Commit, State(table): State<Table>, Path(id): Path<Strin
     commit.run(cancel).await
 }
 
-async fn remind(due: Message<ReminderDue>) -> Result<Option<HttpCall>, HandlerError> {
+async fn remind(
+    due: Message<ReminderDue>,
+    reads: Reads,
+    table: Table,
+) -> Result<Option<HttpCall>, HandlerError> {
+    // No commit can check a read that decides about a call.
+    let found: Option<Appointment> = reads.get_item(&table.unchecked(), &due.id).await?;
     // After an outage, the appointment can be over.
-    if due.starts_at <= due.now() {
+    if found.is_none_or(|found| found.starts_at != due.starts_at) || due.starts_at <= due.now() {
         return Ok(None);
     }
     Ok(Some(HttpCall::idempotent(Request::post("/reminders").json(&*due)?, DAY)))
@@ -66,17 +72,23 @@ fn api(env: &Env) -> impl Function {
 }
 
 fn reminders(env: &Env) -> impl Function {
-    env.consumer("reminders", ()).http(env.provider("EMAIL")).on(remind)
+    env.consumer("reminders", env.table("APPOINTMENTS_TABLE", ["id"]))
+        .http(env.provider("EMAIL"))
+        .on(remind)
 }
 
 const HOUR: Duration = Duration::from_hours(1);
 
 fn system() -> System {
+    system_with(Subscription::all())
+}
+
+fn system_with(subscription: Subscription) -> System {
     let given = Given::new()
         .strict()
         .table("appointments", ["id"])
         .setting("EMAIL_URL", "https://email.test");
-    given.system().function(reminders, Subscription::all())
+    given.system().function(reminders, subscription)
 }
 
 /// The kit's clock starts at 2027-01-15 08:00.
@@ -155,6 +167,23 @@ fn a_late_reminder_is_withdrawn_or_else_quarantined_if_it_may_have_been_sent() {
                 (email.carried_out().len(), run.quarantined().is_empty()),
                 (usize::from(is_sent), !is_sent)
             );
+        });
+    }
+}
+
+#[test]
+fn a_cancel_or_a_move_stops_a_reminder_in_a_backlog_beside_a_second_consumer() {
+    for is_cancelled in [true, false] {
+        let system = system_with(Subscription::all().delay(HOUR));
+        crate::timers::with_second_consumer::<ReminderDue>(system).seeds([0, 1]).run(|run| {
+            book(run, 17, "first");
+            run.wait(DAY + HOUR / 2);
+            match is_cancelled {
+                true => _ = run.request(api, HttpRequest::post("/appointments/a-1/cancel", ()).key("second")),
+                false => book(run, 25, "second"),
+            }
+            run.wait(2 * DAY);
+            assert_eq!((run.events::<ReminderDue>().len(), emails(run)), (1, 0));
         });
     }
 }

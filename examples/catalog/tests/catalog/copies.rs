@@ -191,6 +191,11 @@ fn a_row_that_changes_during_every_call_is_no_endless_loop() {
         save(run, "rake", "Rake", None);
         run.wait(Duration::from_secs(3600));
         assert_eq!(run.events::<DocumentOutdated>().len(), 121);
+        let rows = run.kit().memory().items("timers");
+        let timers = rows
+            .iter()
+            .filter(|row| row["pk"].as_s().unwrap() == "Product#rake");
+        assert_eq!(timers.count(), 2);
     });
 }
 

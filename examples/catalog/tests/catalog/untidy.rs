@@ -31,7 +31,10 @@ fn every_function_leaves_other_kinds_alone() {
         for sku in ["customer", "order"] {
             assert_eq!(save(run, sku, "Rake", None), 409);
             assert_eq!(delete(run, sku), 404);
-            run.publish(&DocumentOutdated { sku: sku.into() });
+            run.publish(&DocumentOutdated {
+                sku: sku.into(),
+                timer: "resend".into(),
+            });
         }
         assert_eq!(snapshot(run)["rows"], 0);
         assert_eq!(calls_in_an_hour(run), 0);
