@@ -34,6 +34,8 @@ pub(crate) mod fired;
 mod format;
 pub(crate) mod head;
 mod once;
+#[expect(clippy::module_inception, reason = "the outbox itself")]
+mod outbox;
 mod outgoing;
 mod repeated;
 mod restored;
@@ -51,8 +53,7 @@ pub(crate) mod waiting;
 pub use crate::effect::due::Due;
 #[cfg(feature = "consumer")]
 pub(crate) use chain::continue_chain;
-pub use commit::{CommitError, Committed, Outbox};
-pub(crate) use commit::{DIRECT_TIME, DirectPublisher};
+pub use commit::{CommitError, Committed};
 pub use config::Config;
 pub(crate) use countdown::Countdowns;
 pub(crate) use decide::NotDecided;
@@ -63,6 +64,8 @@ pub use destination::{Destination, InvalidRoutes};
 pub(crate) use escape::escaped_for_sns;
 pub use format::{Format, UnknownFormat};
 pub(crate) use head::{Head, Heads};
+pub use outbox::Outbox;
+pub(crate) use outbox::{DIRECT_TIME, DirectPublisher};
 pub(crate) use outgoing::{Added, NotAdded};
 pub use routes::Routes;
 pub(crate) use row::{Row, names};
