@@ -77,7 +77,7 @@ impl PendingCommit {
     ) -> Box<Self> {
         let writes = intents.len();
         let other = |action| match Address::of(action).and_then(&timer) {
-            Some(row) => Intent::timer(row, has_condition(action)),
+            Some(row) => Intent::replacement(row, has_condition(action)),
             None => Intent::of(action),
         };
         // Only the receipt has needed these. Large values that wait for their turn would crowd the processor's caches.
@@ -93,13 +93,13 @@ impl PendingCommit {
         })
     }
 
-    /// Lets it take turns for the heads among its actions, for which `head` returns an id. In a group, a head folds as the change
-    /// of a timer does, except that `join` keeps the rows of the earlier members.
+    /// Lets it take turns for the heads among its actions, for which `head` returns an id. In a group, a head replaces the
+    /// earlier one, whose rows `join` keeps.
     pub(crate) fn share_heads(&mut self, head: impl Fn(Address<'_>) -> Option<ItemId>, join: Join) {
         for (intent, action) in self.intents.iter_mut().zip(&self.actions).skip(self.writes) {
             let Some(item) = Address::of(action).and_then(&head) else { continue };
             self.lanes.push(Lane::of(&item));
-            (*intent, self.join) = (Intent::timer(item, false), Some(join));
+            (*intent, self.join) = (Intent::replacement(item, false), Some(join));
         }
     }
 

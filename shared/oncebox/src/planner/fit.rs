@@ -27,7 +27,7 @@ pub(super) enum Misfit {
 struct Trial<'a> {
     position: usize,
     item: &'a ItemId,
-    /// `None` for the change of a timer.
+    /// `None` for an action that replaces its whole item.
     write: Option<&'a Typed>,
     /// The net write of its item, with the action's guard and conditions, but without its change.
     net: NetWrite,
@@ -90,10 +90,12 @@ impl Group {
             let Some(item) = intent.item.as_ref().filter(|_| intent.can_fold()) else { continue };
             let Some(write) = &intent.typed else {
                 let action = match (self.net(item), commit.join) {
-                    (Some(NetWrite::Timer(earlier)), Some(join)) => &join(earlier, action).ok_or(Misfit::EndsGroup)?,
+                    (Some(NetWrite::Replacement(earlier)), Some(join)) => {
+                        &join(earlier, action).ok_or(Misfit::EndsGroup)?
+                    }
                     _ => action,
                 };
-                let net = NetWrite::Timer(Box::new(action.clone()));
+                let net = NetWrite::Replacement(Box::new(action.clone()));
                 trials.push(Trial { position, item, write: None, net, failure: None });
                 continue;
             };
@@ -137,7 +139,7 @@ impl Group {
                 }
                 // The net write of an earlier member will confirm the copy.
                 NetWrite::Item { fold, .. } => self.net(item).is_some() && fold.after().is_some(),
-                NetWrite::Timer(_) => true,
+                NetWrite::Replacement(_) => true,
             });
             // In a net write, its conditions can have been true only after the writes of other members.
             let needs_copy = intent.guard.is_some() || intent.can_fold() && intent.has_conditions();

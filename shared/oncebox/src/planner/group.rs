@@ -41,7 +41,7 @@ pub(super) enum NetWrite {
     /// `was_returned` says that its copy came with the failure of a transaction.
     Item { fold: Box<Fold>, was_returned: bool },
     /// The last change of a timer, or the head that lists the outbox rows of all members.
-    Timer(Box<TransactWriteItem>),
+    Replacement(Box<TransactWriteItem>),
 }
 
 /// How a commit changes a group.
@@ -199,7 +199,7 @@ impl Group {
         for (_, net) in &self.nets {
             actions.push(match net {
                 NetWrite::Item { fold, .. } => fold.action()?,
-                NetWrite::Timer(action) => TransactWriteItem::clone(action),
+                NetWrite::Replacement(action) => TransactWriteItem::clone(action),
             });
         }
         if let Some(number_rows) = self.members.iter().find_map(|member| member.commit.number_rows) {
@@ -252,7 +252,7 @@ impl Group {
     fn folds(&self) -> impl Iterator<Item = (&ItemId, &Fold)> {
         self.nets.iter().filter_map(|(item, net)| match net {
             NetWrite::Item { fold, .. } => Some((item, fold.as_ref())),
-            NetWrite::Timer(_) => None,
+            NetWrite::Replacement(_) => None,
         })
     }
 }

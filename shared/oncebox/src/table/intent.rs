@@ -42,10 +42,10 @@ pub(crate) struct Intent {
     pub(crate) finding: Option<Finding>,
     pub(crate) consequence: Consequence,
     pub(crate) existence: Existence,
-    /// The put for which an update is sent. Receipts describe the put, as those of earlier releases do.
+    /// The put for which an update is sent. Receipts describe the put, as stored ones do.
     pub(crate) put: Option<Box<TransactWriteItem>>,
-    /// Whether the action sets or cancels a timer, which replaces every earlier change.
-    pub(super) is_timer: bool,
+    /// Whether the action replaces every earlier change of its item, as that of a timer or a head does.
+    pub(super) is_replacement: bool,
     /// Whether a checked table has added the action.
     pub(crate) is_added_check: bool,
     /// Set if the action also names the rows of its commit.
@@ -111,9 +111,9 @@ impl Intent {
         Self { item: Address::of(action).and_then(Address::id), ..Self::default() }
     }
 
-    /// Returns the intent of an action on the row of a timer. One with a condition does not fold, because a later change would replace it.
-    pub(crate) fn timer(item: ItemId, has_condition: bool) -> Self {
-        Self { item: Some(item), is_timer: !has_condition, ..Self::default() }
+    /// Returns the intent of an action that replaces its whole item. One with a condition does not fold, because a later change would replace it.
+    pub(crate) fn replacement(item: ItemId, has_condition: bool) -> Self {
+        Self { item: Some(item), is_replacement: !has_condition, ..Self::default() }
     }
 
     pub(super) fn with_orderings(orderings: Orderings) -> Self {
@@ -131,7 +131,7 @@ impl Intent {
 
     pub(crate) fn can_fold(&self) -> bool {
         let can_be_shared = self.parent.as_ref().is_none_or(|parent| parent.can_be_shared(self.guard.as_ref()));
-        self.is_timer || can_be_shared && self.typed.as_ref().is_some_and(Typed::can_fold)
+        self.is_replacement || can_be_shared && self.typed.as_ref().is_some_and(Typed::can_fold)
     }
 
     /// Returns whether it has a guard or a condition of its author. Either outranks a missing item.
