@@ -1,14 +1,13 @@
 //! Gives one key to the copies of an event that arrive with different ids of EventBridge.
 //!
-//! Earlier releases store inbox rows, pending calls and markers under EventBridge's id, so that stays the key. Before its
+//! Stored inbox rows, pending calls and markers have EventBridge's id, so that stays the key. Before its
 //! handler runs, the first copy writes its key into an inbox row whose own key is the id that the service gave the event.
 //! Later copies find that row, and continue under the first key. The row applies nothing, so a crash after it is harmless.
 //!
 //! A second key in every transaction would instead double the rows of inbox and pending calls, and `Insert` has room
 //! for only one key.
 //!
-//! A later copy also leaves an inbox row under its own key, by which an earlier release recognises it after a rollback. This
-//! release looks past such a *pointer*, because a restore can have lost the event.
+//! Stored rows can also have a later copy's own key. A row without writes is only a *pointer*, and says nothing about the event.
 
 use std::sync::Arc;
 
@@ -25,7 +24,7 @@ enum Standing {
     Own,
     /// It runs under the first key. `is_lost` says that it has a row of its own, which a restore would list as lost.
     Later { is_lost: bool },
-    /// An earlier release has applied it under its own key.
+    /// A stored row says that it was applied under its own key.
     Applied,
 }
 
@@ -39,12 +38,12 @@ impl Committer {
             Err(verdict) => Err(verdict),
         };
         let (verdict, pointer, replaces) = match standing {
-            Ok(Standing::Own) => return apply.await,
-            Ok(Standing::Later { is_lost }) => (apply.await, own_key, is_lost),
+            Ok(Standing::Own | Standing::Later { is_lost: false }) => return apply.await,
+            Ok(Standing::Later { is_lost: true }) => (apply.await, own_key, true),
             Ok(Standing::Applied) => (Verdict::Duplicate, self.inbox_key(delivery.event, delivery.now), false),
             Err(verdict) => return verdict,
         };
-        // Without the pointer, only an earlier release could apply a further copy.
+        // The pointer replaces the lost row, or keeps the first copy from being applied too.
         let mark = self.restore_spans.mark().filter(|_| replaces);
         if let Some(key) = pointer.filter(|_| matches!(verdict.action(), MessageAction::Acknowledge))
             && let Ok(put) = key.put_with(Some(&Receipt::without_writes()), mark, replaces)
@@ -102,7 +101,7 @@ impl Committer {
         let standing = match self.applying_row(delivery.event, delivery).await? {
             None => Standing::Later { is_lost: false },
             Some(row) if !self.may_be_lost(&row) => Standing::Applied,
-            // The pointers of an earlier release look like other rows. Only one of the two rows may be redone.
+            // A pointer without a receipt looks like any other row. Only one of the two rows may be redone.
             Some(_) => {
                 let mut event = Envelope::clone(delivery.event);
                 event.origin.bus_copy.iter_mut().for_each(|copy| copy.first_key = first.clone().into());

@@ -34,7 +34,7 @@ impl Fingerprint {
 
     /// Returns `None` if no action writes. Conditions do not count. Only the redo of a handler that emits needs `changed`.
     pub(super) fn of_actions(actions: &[&TransactWriteItem], seen: &Seen, emits: bool) -> Option<Self> {
-        // For `saw`, a check counts as a write, as it does in the receipts of earlier releases.
+        // For `saw`, a check counts as a write, as it does in stored receipts.
         let reads_of_writes =
             actions.iter().copied().filter_map(Address::of).flat_map(|write| seen.in_receipt_of(write));
         let written = HashSet::from_iter(reads_of_writes.map(|read| &read.id));

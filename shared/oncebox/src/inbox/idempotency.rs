@@ -29,7 +29,7 @@ const MAX_RESPONSE: usize = 16 * 1024;
 pub(crate) const MAX_ROUTER_RESPONSE: usize = 256 * 1024;
 /// How long the row of a refusal stays at least. An attempt that began longer ago sends no commit.
 const REFUSAL_WINDOW: Duration = Duration::from_secs(3600);
-/// The hash in the row of a refusal. No request has it, so version 0.1 takes the key for that of another request.
+/// The hash in the row of a refusal. No request has it.
 const NO_REQUEST: &str = "refused";
 /// What a row has instead of a hash of [`Credentials::Password`].
 const NOT_HASHED: &str = "password";
@@ -131,7 +131,7 @@ pub struct IdempotentRequest {
     origin: KeyOrigin,
     #[debug(skip)]
     hashes: RequestHashes,
-    /// The hashes of the request with its passwords. They are never stored, but rows of version 0.1 have them.
+    /// The hashes of the request with its passwords. They are never stored, but rows up to format 7 have them.
     #[debug(skip)]
     former_hashes: Option<RequestHashes>,
     /// `None` if everybody who can use the key may get the response.

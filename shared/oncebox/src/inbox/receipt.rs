@@ -239,7 +239,7 @@ impl Receipt {
         self.no_writes || self.has_only_checked() && self.redone.is_none()
     }
 
-    /// Returns whether the first commit and the latest redo had checks, but no write. Up to version 0.1.15, such a commit stored the
+    /// Returns whether the first commit and the latest redo had checks, but no write. Up to format 7, such a commit can have stored the
     /// checksum of no writes instead of `no_writes`.
     pub(crate) fn has_only_checked(&self) -> bool {
         let has_redo_written = self.redone.as_ref().is_some_and(|redone| redone.difference == Some(Difference::Writes));
@@ -251,7 +251,7 @@ impl Receipt {
         Self::read(row).is_some_and(|receipt| receipt.discarded)
     }
 
-    /// Returns `None` for the row of an earlier release, of another language, or of a user's own transaction.
+    /// Returns `None` for a row up to format 4, and for that of another language or of a user's own transaction.
     pub(crate) fn read(row: &Item) -> Option<Self> {
         serde_json::from_str(&row.string(row::RECEIPT)?).ok()
     }

@@ -166,7 +166,7 @@ impl Spans {
 
     /// Returns what [`loss`](Self::loss) would return if the row's transaction had written to the restored tables.
     pub(crate) fn covering(&self, row: &Item, timeout: Duration) -> Option<Loss> {
-        // A row that names the first copy applies nothing, also if an earlier release has written it without a receipt.
+        // A row that names the first copy applies nothing, also if it has no receipt.
         let latest = self.mark().filter(|_| !row.contains_key(row::FIRST_KEY))?;
         let mut row = row.clone();
         make_plain(&mut row);

@@ -102,8 +102,6 @@ async fn what_was_applied_under_the_id_of_event_bridge_stays_applied() {
     apply_by_bus_id(&world, "b-1");
     for id in ["b-1", "b-2"] {
         assert_eq!(world.deliver(&consumer, &upload(id, "0A"), "").await, Verdict::Duplicate, "{id}");
-        // A rollback looks here.
-        assert!(world.memory.item("inbox", [&format!("payments#aws.s3#{id}")]).is_some(), "{id}");
     }
 
     let world = World::new(Kind::CallWithKey);

@@ -36,7 +36,7 @@ impl Content {
         let Some(rest) = self.without_passwords() else {
             return IdempotentRequest::of_hashes(api, client, key, self.hashes());
         };
-        // Without a second round, version 0.1 would give the response to a request that simply has no password.
+        // Stored rows have this second round, which tells the request from one that simply has no password.
         let stored = sha256_hex(&rest.exact_hash());
         let hashes =
             RequestHashes { stored, up_to_format_5: Some(Arc::new(move || sha256_hex(&rest.format_5_hash()))) };

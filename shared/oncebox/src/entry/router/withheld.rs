@@ -1,6 +1,6 @@
 //! A response that can have a secret is sent, but the inbox gets a 409 in its place.
 //!
-//! That 409 is stored like any other response, so version 0.2 replays it too.
+//! That 409 is stored like any other response.
 
 use axum::http::header::{CONTENT_TYPE, LOCATION, SET_COOKIE};
 use axum::http::response::Parts;
