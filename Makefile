@@ -8,7 +8,7 @@ export SAM_CLI_TELEMETRY := 0
 .DEFAULT_GOAL := help
 .PHONY: help build build-release demo demo-stop test lint fmt doc validate clean-local
 
-# Every target builds with the same features, so that nothing is compiled twice.
+# Every target builds with the same features, so that the AWS SDK is compiled once.
 FEATURES := --features fault-injection,emulator
 # Tests get no setting of AWS or of a proxy from the caller, so their target must install what they need.
 TESTS := --workspace $(FEATURES) --config tests/isolated.toml
@@ -36,6 +36,8 @@ help: ## list the targets
 	$(call group,Tools,build watch demo-stop test-tools examples browser clean-local help)
 
 demo: ## run the example system with faults and audit it: ORDERS=200, OUTAGE=120, KEEP=1, SABOTAGE=no-inbox|ack-first, STACK=cdk|terraform|localstack, ACCOUNT=1
+	@# The first run installs the emulator beside the compilation.
+	@$(if $(ACCOUNT)$(wildcard .local/emulator/pins.sha256),,python3 infra/local/demo_build.py)
 	@python3 infra/local/demo.py
 
 demo-stop: ## stop what KEEP=1 left running
@@ -73,14 +75,15 @@ SLOW_TESTS := \
 	applied_once_in_every_month \
 	restores::races:: \
 	system::overlap_tests::
-CARGO_TEST := cargo test $(TESTS) $(SIMULATIONS:%=--exclude %)
+# Like the demo, `make test` leaves out dynoxide and the CLI's ways to sign in. With ALL=1, it shares the build of the other targets instead.
+CARGO_TEST = cargo test $(TESTS) $(SIMULATIONS:%=--exclude %) $(if $(ALL),,--no-default-features)
 # Tests make mistakes on purpose. The test kit prints their reports even if the test passes, and functions print their metrics.
 QUIETLY := 2>&1 | grep --line-buffered -vE '^[.i]*([a-z0-9_:]+: mistake |\{"message":.*"_aws")|^$$'
 
 test: SHELL := bash
 test: ## test library, test kit and functions, with only what the demo needs
 	@echo '[1/3] Building the functions'
-	@python3 infra/local/demo.py --build
+	@python3 infra/local/demo_build.py $(if $(ALL),--features=emulator,--no-default-features)
 	@echo '[2/3] Testing library, test kit and functions'
 	@set -o pipefail; $(CARGO_TEST) --lib $(SUITES:%=--test %) -- --format terse $(SLOW_TESTS:%=--skip %) $(QUIETLY)
 	@echo '[3/3] Sending orders through the functions on the emulator'
@@ -101,7 +104,8 @@ test-tools: .local/nextest examples browser $(CDK_TEMPLATE) ## install what test
 	$(VENV) emulator runner cargo-lambda sam
 
 .PHONY: test-all test-rest
-test-all: test ## run every test, which needs Node, and installs nextest, SAM, CDK and Chromium
+test-all: ## run every test, which needs Node, and installs nextest, SAM, CDK and Chromium
+	$(MAKE) test ALL=1
 	$(MAKE) test-rules test-rest
 
 # The tests of `make test`, as a filter of nextest.
@@ -197,8 +201,8 @@ check-tutorial: $(if $(NO_BUILD),,build) ## follow the tutorial in a new project
 	$(SYSTEM_TESTS) -m system.projects.tutorial_test
 
 .PHONY: features
-features: $(BUILT) ## check that each Cargo feature of the library compiles alone
-	cd infra/lint && python3 -m unittest features_test
+features: $(BUILT) ## check that each Cargo feature of the library compiles alone, and that no user compiles the engine again
+	cd infra/lint && python3 -m unittest features_test generated_test
 
 .PHONY: compat
 compat: $(BUILT) ## check that the newest release's programs and all stored data still work: QUICK=1 as in CI, ONLY=lists|programs|stacks|stored|turns

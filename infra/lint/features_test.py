@@ -40,3 +40,11 @@ class Features(unittest.TestCase):
         self.assertLessEqual(of_people, features("--package=oncebox-cli"))
         # Like `cargo lambda build`, this takes the workspace's default members.
         self.assertEqual(of_people & features(), set())
+
+    def test_the_demo_shares_its_build_of_the_sdk_with_the_other_targets(self):
+        def packages(*options):
+            command = ["cargo", "tree", "--locked", "--workspace", "--edges=normal,build,dev", "--prefix=none", "--format={p} {f}", *options]
+            return {line.removesuffix(" (*)") for line in subprocess.check_output(command, cwd=ROOT, text=True).splitlines()}
+
+        with_other_features = packages("--no-default-features") - packages()
+        self.assertEqual({line.split()[0] for line in with_other_features}, {"aws-config", "oncebox-cli", "oncebox-tests"})

@@ -29,6 +29,7 @@ if __name__ == "__main__":
 from rich.console import Console  # noqa: E402 - the environment is entered above
 
 import account  # noqa: E402
+import demo_build  # noqa: E402
 import faults  # noqa: E402
 import folding  # noqa: E402
 import orders  # noqa: E402
@@ -86,13 +87,6 @@ def main(binaries: Path | None) -> int:
         return demonstrate(binaries, account_report) or int(account_report.has_failures)
 
 
-def build(with_cli: bool = False) -> None:
-    # With --workspace and an example, dependencies have the features of `make test`, which then does not compile them again.
-    command = ["cargo", "build", "--workspace", "--features", "fault-injection", "--example=provider", *(["--bin=oncebox"] if with_cli else [])]
-    command += [f"--bin={each.parent.name}" for each in bootstrap.ROOT.glob("functions/*/Cargo.toml")]
-    subprocess.run(command, cwd=bootstrap.ROOT, stdout=sys.stderr, check=True)
-
-
 def demonstrate(binaries: Path | None, account_report: Report | None) -> int:
     """Runs in an account if it gets a report, and otherwise on an emulator."""
     planned = orders.plan(int(os.environ.get("ORDERS") or 200))
@@ -111,9 +105,8 @@ def demonstrate(binaries: Path | None, account_report: Report | None) -> int:
     else:
         if stack == "cdk":
             subprocess.run(["make", TEMPLATES[stack]], cwd=bootstrap.ROOT, stdout=sys.stderr, check=True)
-        has_page = keep or bool(os.environ.get("PICTURE"))  # the CLI serves it, and takes minutes to compile
         if not binaries:
-            build(with_cli=has_page)
+            demo_build.build(demo_build.options_of_demo())
         files = ("--template", str(bootstrap.ROOT / TEMPLATES[stack]), "--binaries", str(binaries or BINARIES))
         settings = [f"--env={function}:{name}={value}" for function, name, value in variables]
         # Each failure doubles the delay of a message, so the whole run would wait for the one that met the most faults.
@@ -123,7 +116,7 @@ def demonstrate(binaries: Path | None, account_report: Report | None) -> int:
             settings += ["--localstack", *(f"--parameter={name}={LOCALSTACK_TIMEOUT}" for name in names)]
         if keep and stack != "cdk":
             settings += ["--parameter", "OutboxKeepDays=7"]  # for `oncebox replay`
-        settings += ["--page"] if has_page else []
+        settings += ["--page"] if demo_build.has_page() else []
         place = running("--providers", "--parameter", f"SweepAfterSeconds={SWEEP_AFTER}", *settings, *files, keep=keep)
     with place as system:
         if stack == "localstack":
@@ -295,7 +288,6 @@ def exit_status(run: Callable[[], int | None]) -> int | None:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binaries", type=Path, help="folder with built functions, instead of building them")
-    parser.add_argument("--build", action="store_true", help="only build the functions")
     parser.add_argument("--stop", action="store_true", help="end what KEEP=1 has left running")
     options = parser.parse_args()
-    sys.exit(exit_status(stop_kept if options.stop else build if options.build else lambda: main(options.binaries)))
+    sys.exit(exit_status(stop_kept if options.stop else lambda: main(options.binaries)))

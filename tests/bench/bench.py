@@ -1,6 +1,7 @@
 """Measures oncebox beside hand-written Rust and Powertools, or beside an earlier version of itself.
 
     BASE=REF   compares the working tree with the functions of this git commit, branch or tag, and fails if it is too slow
+    ROUNDS=20  how often each contestant does each work
     QUICK=1    one short round, to see that everything works
     WRITE=1    puts the CPU ratios into docs/figures.md, and the other figures into tests/bench/README.md
 """
@@ -37,6 +38,7 @@ USUAL = {("route", 1, "1 KB"): 1000, ("route", 1, "1 KB, repeated"): 1000, ("rou
 BATCHES += tuple(USUAL)
 # With order-api, the functions share their build of the AWS SDK with the examples.
 PACKAGES = ("-p", "billing", "-p", "outbox-relay", "-p", "order-api", "--bin", "billing", "--bin", "outbox-relay")
+USUAL_PROGRAM = ("-p", "oncebox-bench", "--example", "oncebox-usual")
 LATENCY_MS = 5
 # A batch with the milliseconds per AWS call. The largest one shows only rate and memory.
 WORKS = [(*batch, latency) for latency in (0, LATENCY_MS) for batch in BATCHES if latency or batch[1] < 1000]
@@ -45,10 +47,10 @@ WORKS = [(*batch, latency) for latency in (0, LATENCY_MS) for batch in BATCHES i
 def main() -> None:
     base, quick = os.environ.get("BASE"), os.environ.get("QUICK") == "1"
     build(ROOT, TARGET, *PACKAGES)
-    build(ROOT, TARGET, "-p", "oncebox-bench", *(("--example", "stub") if base else ("--examples",)))
+    build(ROOT, TARGET, *((*USUAL_PROGRAM, "--example", "stub") if base else ("-p", "oncebox-bench", "--examples")))
     programs = contestants(base)
-    rounds, seconds = (1, 0.3) if quick else (40 if base else 20, 1)
-    runs = {work: {name: [] for name in programs if takes_part(name, work)} for work in WORKS if not (base and work[:3] in USUAL)}
+    rounds, seconds = (1, 0.3) if quick else (int(os.environ.get("ROUNDS") or 20), 1)
+    runs = {work: {name: [] for name in programs if takes_part(name, work)} for work in WORKS}
     for number in range(rounds):
         print(f"round {number + 1} of {rounds}", file=sys.stderr, flush=True)
         for work in runs:
@@ -60,12 +62,20 @@ def main() -> None:
     reference = next(iter(programs))
     table, medians = report(runs, reference)
     excesses = limits.exceeded(medians, base)
+    if base:
+        table += f"\n\n{sizes(programs[base][1], programs['oncebox'][1])}"
     print(f"\n{table}\n\n{limits.describe(excesses, base)}")
     print(json.dumps({"cpu_ratio_to": reference, "medians": medians, "above_limit": [each._asdict() for each in excesses]}))
     if os.environ.get("WRITE") == "1" and not base:
         write_pages(table, rounds)
     if base and excesses:
         sys.exit(1)
+
+
+def sizes(old: dict[str, list], new: dict[str, list]) -> str:
+    """Returns a line for each binary, with its size relative to the base."""
+    ratios = {command[0].name: command[0].stat().st_size / old[kind][0].stat().st_size for kind, command in new.items()}
+    return "\n".join(f"{name} has {ratio:.3f} times the size" for name, ratio in ratios.items())
 
 
 def takes_part(name: str, work: tuple) -> bool:
@@ -76,8 +86,8 @@ def title_of(kind: str, batch: int, variant: str) -> str:
     return ", ".join(filter(None, [kind, str(batch) if batch > 1 else "", variant]))
 
 
-def usual(contestant: str) -> dict[str, list]:
-    return {kind: [TARGET / "release" / "examples" / f"{contestant}-usual", kind] for kind, _, _ in USUAL}
+def usual(contestant: str, folder: Path = TARGET / "release" / "examples") -> dict[str, list]:
+    return {kind: [folder / f"{contestant}-usual", kind] for kind, _, _ in USUAL}
 
 
 def contestants(base: str | None) -> dict[str, tuple[Path, dict[str, list]]]:
@@ -85,7 +95,7 @@ def contestants(base: str | None) -> dict[str, tuple[Path, dict[str, list]]]:
     samples, release = ROOT / "events" / "samples", TARGET / "release"
     if base:
         old = build_commit(base)
-        return {base: (old, functions(old)), "oncebox": (samples, functions(release))}
+        return {base: (old, functions(old) | usual("oncebox", old)), "oncebox": (samples, functions(release) | usual("oncebox"))}
     python = [bootstrap.ensure("bench-python"), "-m", "awslambdaric"]
     return {
         "hand-written": (samples, {work: [release / "examples" / f"hand-written-{work}"] for work in FUNCTIONS} | usual("hand-written")),
@@ -108,7 +118,7 @@ def build_commit(ref: str) -> Path:
     """Builds the functions of a commit in a temporary worktree. Returns the folder with them and their sample payloads."""
     commit = git("rev-parse", "--verify", f"{ref}^{{commit}}")
     folder, target = TARGET / "bench" / commit, TARGET / "bench" / "target"
-    if (folder / "done").exists():
+    if (folder / "oncebox-usual").exists():
         return folder
     if not target.exists():
         # Copies the compiled dependencies, because a shared folder would mix up the sources of both versions.
@@ -117,12 +127,13 @@ def build_commit(ref: str) -> Path:
         git("worktree", "add", "--detach", source, commit)
         try:
             build(Path(source), target, *PACKAGES)
+            build(Path(source), target, *USUAL_PROGRAM)
             shutil.copytree(Path(source) / "events" / "samples", folder, dirs_exist_ok=True)
         finally:
             git("worktree", "remove", "--force", source)
     for function in FUNCTIONS.values():
         shutil.copy(target / "release" / function, folder)
-    (folder / "done").touch()
+    shutil.copy(target / "release" / "examples" / "oncebox-usual", folder)
     return folder
 
 

@@ -2,7 +2,6 @@ use std::error::Error;
 use std::io;
 
 use aws_sdk_dynamodb::types::ScalarAttributeType;
-use dynoxide::{Database, server};
 use fake_provider::Server;
 use oncebox::dynamodb::DynamoStore;
 
@@ -17,9 +16,19 @@ impl Dynoxide {
     ///
     /// # Errors
     /// Returns an error if there is no free port or no database.
+    #[cfg(feature = "dynoxide")]
     pub fn start() -> io::Result<Self> {
-        let database = Database::memory().map_err(|error| io::Error::other(error.to_string()))?;
-        Server::start(|listener| server::serve_on(listener, database)).map(Self)
+        let database = dynoxide::Database::memory().map_err(|error| io::Error::other(error.to_string()))?;
+        Server::start(|listener| dynoxide::server::serve_on(listener, database)).map(Self)
+    }
+
+    /// Fails, because `make test` leaves dynoxide out.
+    ///
+    /// # Errors
+    /// Always returns what the test must declare.
+    #[cfg(not(feature = "dynoxide"))]
+    pub fn start() -> io::Result<Self> {
+        Err(io::Error::other("ignore this test without the feature dynoxide"))
     }
 
     /// Returns the endpoint for an SDK client.

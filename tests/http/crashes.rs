@@ -152,6 +152,7 @@ async fn a_crash_around_an_sdk_call_leaves_one_call_or_an_unknown_one() {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg_attr(not(feature = "dynoxide"), ignore = "`make test-all` compiles dynoxide")]
 async fn a_crash_has_the_same_outcome_with_an_emulator_and_over_http() {
     crash(Test::with_servers).await;
 }

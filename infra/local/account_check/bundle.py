@@ -14,7 +14,7 @@ from pathlib import Path
 
 import account
 import bootstrap
-import demo
+import demo_build
 from account_check.report import VERSION
 from oncebox_dev.binaries import Binaries
 from oncebox_dev.emulator import ARCHITECTURE
@@ -37,7 +37,7 @@ FUNCTIONS = [name for group in Template.read(account.TEMPLATE).binaries() for na
 def built(architecture: str) -> tuple[Path, str]:
     """Returns the folder with the functions, and how they were built."""
     if not architecture and sys.platform == "linux":
-        demo.build()
+        demo_build.build("--no-default-features")
         if all(runs_in_image(BINARIES / name) for name in FUNCTIONS):
             return BINARIES, "not optimised"
     return account.build(architecture or f"--{ARCHITECTURE.replace('_', '-')}"), account.OPTIMISED

@@ -103,6 +103,7 @@ async fn deliver((consumer, database): &(Consumer, Database), events: &[Does], r
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg_attr(not(feature = "dynoxide"), ignore = "`make test-all` compiles dynoxide")]
 async fn each_message_gets_its_own_rows_also_if_they_are_left_unprocessed() {
     for is_throttled in [false, true] {
         let emulator = Dynoxide::start().unwrap();

@@ -429,6 +429,7 @@ async fn pay_and_emit_for_b(event: Message<Payment>) -> Result<Change, HandlerEr
 
 /// 16 threads deliver 5 copies of 50 events at the same time.
 #[test]
+#[cfg_attr(not(feature = "dynoxide"), ignore = "`make test-all` compiles dynoxide")]
 fn copies_at_the_same_time_are_applied_once_on_an_emulator() {
     let emulator = Dynoxide::start().unwrap();
     let store = || DynamoStore::new(dynamo_client(&emulator.endpoint(), "000000000001"));

@@ -254,6 +254,7 @@ async fn the_existing_item_decides() {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg_attr(not(feature = "dynoxide"), ignore = "`make test-all` compiles dynoxide")]
 async fn the_existing_item_decides_on_an_emulator() {
     let emulator = Dynoxide::start().unwrap();
     let client = dynamo_client(&emulator.endpoint(), "000000000001");

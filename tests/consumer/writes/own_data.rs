@@ -19,6 +19,7 @@ struct Line {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg_attr(not(feature = "dynoxide"), ignore = "`make test-all` compiles dynoxide")]
 async fn a_list_reads_every_page_of_a_collection() {
     let emulator = Dynoxide::start().unwrap();
     let client = dynamo_client(&emulator.endpoint(), "000000000001");

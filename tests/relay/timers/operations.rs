@@ -109,6 +109,7 @@ async fn a_damaged_timer_is_listed_with_its_problem_and_can_be_cancelled() {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg_attr(not(feature = "dynoxide"), ignore = "`make test-all` compiles dynoxide")]
 async fn timers_are_listed_and_fired_through_the_sdk() {
     let emulator = Dynoxide::start().unwrap();
     let database = database(emulator.store(&[]).await.unwrap());

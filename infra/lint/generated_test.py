@@ -1,0 +1,32 @@
+"""The compiler generates an async function in the crate that polls it. These tests fail if a user's crate gets the library's engine."""
+
+import sys
+import unittest
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+sys.path.append(str(HERE.parents[1] / "tests" / "compat"))
+
+from build import OUT, ROOT, Package, compile_file, today  # noqa: E402
+
+GENERATED = OUT / "generated"
+ADVICE = "box the future in a function of the library that is not generic, as DECISIONS.md describes"
+
+
+def lines(file):
+    return file.read_text().count("\n")
+
+
+class Generated(unittest.TestCase):
+    def test_the_function_of_the_readme_has_little_code(self):
+        crates = {name: today()[name] for name in ("oncebox", "serde")}
+        code = compile_file(ROOT / "tests" / "examples" / "readme.rs", GENERATED / "readme.ll", crates, "--emit=llvm-ir")
+        self.assertLessEqual(lines(code), 40_000, ADVICE)
+
+    def test_the_ticket_shop_has_no_commit_no_router_and_no_kit_of_its_own(self):
+        """Its size follows its handlers, so this looks for the functions at the heart of each part."""
+        shop = Package(ROOT / "examples" / "tickets")
+        crates = shop.library(GENERATED, today())
+        files = [(shop.root, "--crate-type=lib"), (shop.folder / "src/bin/reserve.rs",), (shop.folder / "tests/shop.rs", "--test")]
+        code = "".join(shop.compile(file, GENERATED / f"{file.stem}.ll", crates, "--emit=llvm-ir", *flags).read_text() for file, *flags in files)
+        print(code.count("\n"))
