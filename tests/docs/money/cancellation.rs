@@ -44,7 +44,8 @@ async fn cancel(event: Message<OrderCancelled>, reads: Reads, orders: Table) -> 
     Ok(if order.is_charged { effects.emit(RefundDue { order_id }) } else { effects })
 }
 
-async fn charge(due: Message<ChargeDue>, orders: Table) -> Result<HttpCall, HandlerError> {
+async fn charge(due: Message<ChargeDue>, reads: Reads, orders: Table) -> Result<HttpCall, HandlerError> {
+    let _: Order = reads.require(&orders.unchecked(), &due.order_id).await?;
     let request = Request::post("/charges").json(&*due)?;
     let call = HttpCall::idempotent(request, Duration::from_secs(24 * 3600)).accept_status([402]);
     Ok(call.then(async move |response, reads| {
@@ -138,6 +139,17 @@ fn a_cancellation_does_not_bring_back_a_deleted_order() {
     let payments = given().table("orders", ["order_id"]).function(payments);
     let late = payments.when(&OrderCancelled { order_id: "o-1".into() });
     late.then_transient("does not exist").then_nothing_written();
+}
+
+#[test]
+fn a_deleted_order_is_not_charged() {
+    let system = given().table("orders", ["order_id"]).system().function(payments, Subscription::all());
+    system.seeds([0]).run(|run| {
+        bank(run, SUCCEEDED);
+        run.publish(&ChargeDue { order_id: "o-1".into(), cents: 5 });
+        run.wait(Duration::from_hours(1));
+        assert_eq!((paths(run).len(), run.items("orders").len()), (0, 0));
+    });
 }
 
 #[test]
