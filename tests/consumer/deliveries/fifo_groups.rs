@@ -91,14 +91,35 @@ fn an_entity_that_is_created_again_keeps_the_order_of_the_queue() {
     assert_eq!(order_of(&[(5, 0), (1, 60_000)]), [5, 1]);
     assert_eq!(order_of(&[(2, 0), (1, 60_000)]), [2, 1]);
     assert_eq!(order_of(&[(5, 0), (1, 20)]), [5, 1]);
+    assert_eq!(order_of(&[(2, 0), (1, 20)]), [2, 1]);
+    assert_eq!(order_of(&[(3, 0), (1, 900), (2, 2000)]), [3, 1, 2]);
     assert_eq!(order_of(&[(1, 0), (2, 10), (1, 20), (2, 30)]), [1, 2, 1, 2]);
     assert_eq!(order_of(&[(5, 0), (4, 0), (2, 60_000), (1, 60_000)]), [4, 5, 1, 2]);
 }
 
 #[test]
-fn clocks_that_differ_do_not_prevent_sorting() {
-    assert_eq!(order_of(&[(3, 0), (2, 900), (1, 2000)]), [1, 2, 3]);
+fn a_lower_sequence_comes_first_unless_it_has_occurred_later() {
+    assert_eq!(order_of(&[(3, 2000), (2, 900), (1, 900)]), [1, 2, 3]);
     assert_eq!(order_of(&[(5, 60_000), (1, 0)]), [1, 5]);
+}
+
+#[test]
+fn clocks_that_differ_do_not_prevent_sorting_decoded_messages() {
+    let decoder = oncebox::decode::json("/payments").id("/id").event_type("/kind").subject("/account");
+    let decoder = decoder.sequence("/version").time("/at");
+    let scenario = given().fifo().consumer(|kit| builder(kit).decode(decoder).on(handle).build());
+    let now = scenario.kit().database().now();
+    let message = |(version, age, handler)| {
+        let at = (now - Duration::from_millis(age)).to_string();
+        let body =
+            json!({"id": version, "kind": "Payment", "account": "a", "handler": handler, "version": version, "at": at});
+        SqsMessage::body(body.to_string()).group("a")
+    };
+    scenario.when_batch([(3, 2000, Pay), (2, 900, FailTemporarily), (1, 0, Pay)].map(message)).then_verdicts([
+        "held_back",
+        "transient",
+        "applied",
+    ]);
 }
 
 #[test]

@@ -45,8 +45,8 @@ impl OrderedGroup<'_> {
         intervals.max().unwrap_or_default()
     }
 
-    /// Sorts the events of one aggregate by their sequence. The relay can publish two events of one transaction in the
-    /// wrong order, because DynamoDB can write their stream records in any order.
+    /// Sorts the events of one aggregate by their sequence. If no head lists them, the relay can publish two events of one
+    /// transaction in the wrong order, because DynamoDB can write their stream records in any order.
     fn sort(&mut self) {
         let mut aggregates = self.entries.iter().map(|entry| {
             let event = entry.event()?;
@@ -57,7 +57,10 @@ impl OrderedGroup<'_> {
         });
         let first = aggregates.next().flatten();
         if first.is_some() && aggregates.all(|aggregate| aggregate == first) {
-            self.entries = in_sequence(std::mem::take(&mut self.entries), Arrival::InOrder, |entry| {
+            // The time of a decoded message can be that of its sending, which says nothing about its order.
+            let is_decoded = self.entries.iter().filter_map(BatchEntry::event).any(Envelope::is_decoded);
+            let arrival = if is_decoded { Arrival::InOrder } else { Arrival::Relayed };
+            self.entries = in_sequence(std::mem::take(&mut self.entries), arrival, |entry| {
                 let event = entry.event()?;
                 Some(Numbered { sequence: event.sequence?, time: event.occurred_at().ok().flatten() })
             });

@@ -22,6 +22,9 @@ const SWEEP_TIME_ERROR: SignedDuration = SignedDuration::from_secs(150);
 pub(crate) enum Arrival {
     #[default]
     InOrder,
+    /// By a relay, which has followed their heads or sorted them already. Only a lower sequence that is not later corrects that.
+    #[cfg(feature = "consumer")]
+    Relayed,
     /// By the clocks of their producers, and some may be missing because they are published already.
     Swept,
 }
@@ -83,12 +86,16 @@ impl Runs {
         if event.sequence >= highest.sequence || later <= earlier {
             return false;
         }
-        if matches!(self.arrival, Arrival::Swept) {
-            return later.duration_since(earlier) > SWEEP_TIME_ERROR || self.seen.contains(&event.sequence);
-        }
-        // A small difference can be an error of the clocks, if sorting gives consecutive numbers.
-        let present = self.sequences.range(event.sequence..highest.sequence).count();
-        let is_consecutive = u64::try_from(present) == Ok(highest.sequence - event.sequence);
-        later.duration_since(earlier) > TIME_ERROR || !is_consecutive || self.seen.contains(&event.sequence)
+        let can_be_clock_error = match self.arrival {
+            Arrival::InOrder => {
+                let present = self.sequences.range(event.sequence..highest.sequence).count();
+                let is_consecutive = u64::try_from(present) == Ok(highest.sequence - event.sequence);
+                is_consecutive && later.duration_since(earlier) <= TIME_ERROR
+            }
+            #[cfg(feature = "consumer")]
+            Arrival::Relayed => false,
+            Arrival::Swept => later.duration_since(earlier) <= SWEEP_TIME_ERROR,
+        };
+        !can_be_clock_error || self.seen.contains(&event.sequence)
     }
 }
