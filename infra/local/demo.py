@@ -53,7 +53,7 @@ LOCALSTACK_TIMEOUT, LOCALSTACK_QUIET_SECONDS = 15, 10
 CLIENTS = 2  # that place orders at the same time
 SLOW_ORDER_SECONDS, LONGEST_PAUSE_SECONDS = 0.5, 10
 LOOK_SECONDS = 0.5  # between two looks at the queues
-# The emulator forgets the stream records that the relay reports as failed, so the sweeper has to publish them soon.
+# Without FIFO, the emulator forgets the stream records that the relay reports as failed, so the sweeper has to publish them soon.
 SWEEP_AFTER = "20"
 KEPT = """
 Everything is still running. Look at it and repair it on the page:

@@ -2,10 +2,12 @@
 
 import contextlib
 import io
+import json
 import os
 import re
 import shutil
 import tempfile
+import time
 import unittest
 import zipfile
 from pathlib import Path
@@ -61,7 +63,7 @@ class Deployment(unittest.TestCase):
         self.assertNotIn(left, self.aws["sqs"].list_queues().get("QueueUrls", []))
         self.assertNotIn("removed", [each["Name"] for each in aws["s3"].list_buckets()["Buckets"]])
 
-    def test_events_of_two_consumers_that_emit_to_each_other_wait_until_both_have_subscribed(self):
+    def project(self) -> Path:
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         shutil.copytree(STARTER / "oncebox", folder / "oncebox")
         for name in ("outbox-relay", "outbox-sweeper"):
@@ -70,6 +72,40 @@ class Deployment(unittest.TestCase):
             (folder / name).mkdir()
             with zipfile.ZipFile(folder / name / "bootstrap.zip", "w") as archive:
                 archive.writestr("bootstrap", "")
+        return folder
+
+    def test_in_development_a_fifo_topic_gets_its_events_within_two_minutes_after_a_failed_publish(self) -> None:
+        folder, aws = self.project(), clients(self.enterContext(Emulator(LOCAL, is_development=True)).endpoint)
+        (folder / "template.yaml").write_text(TEMPLATE.replace("Fifo: 'false'", "Fifo: 'true'"))
+        names = stacks.deploy(aws, "ordered", Template.read(folder / "template.yaml"), Binaries(folder, folder / "zips"), PARAMETERS)
+        table = names.tables["outbox"]
+
+        def commit() -> None:
+            put = probes.event_row(table, "OrderPlaced", "Order", created_at={"N": str(int(time.time() * 1000))})
+            sk = put["Item"]["sk"]["S"]
+            put["Item"] |= {"commit_position": {"S": f"{sk}.00"}, "pending": put["Item"]["pk"]}
+            rows = json.dumps([{"sk": sk, "route": "Order", "type": "OrderPlaced"}])
+            head = {"pk": put["Item"]["pk"], "sk": {"S": "#head"}, "rows": {"S": rows}, "published_at": put["Item"]["created_at"]}
+            aws["dynamodb"].transact_write_items(TransactItems=[{"Put": put}, {"Put": {"TableName": table, "Item": head}}])
+
+        def wait_until_rows_have(attribute: str) -> None:
+            deadline = time.monotonic() + 120
+            while not all(attribute in row for row in aws["dynamodb"].scan(TableName=table)["Items"] if "body" in row):
+                self.assertLess(time.monotonic(), deadline, f"a row has no {attribute}")
+                time.sleep(0.2)
+
+        role = aws["lambda"].get_function_configuration(FunctionName=names.functions["outbox-relay"])["Role"].rpartition("/")[2]
+        denial = json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Action": "sns:*", "Resource": "*"}]})
+        aws["iam"].put_role_policy(RoleName=role, PolicyName="outage", PolicyDocument=denial)
+        commit()
+        wait_until_rows_have("stream_position")
+        self.assertTrue(any("pending" in row for row in aws["dynamodb"].scan(TableName=table)["Items"]))
+        commit()
+        aws["iam"].delete_role_policy(RoleName=role, PolicyName="outage")
+        wait_until_rows_have("published_at")
+
+    def test_events_of_two_consumers_that_emit_to_each_other_wait_until_both_have_subscribed(self):
+        folder = self.project()
 
         def apply(operation, text):
             (folder / "template.yaml").write_text(text)

@@ -23,6 +23,7 @@ from . import (
     sns_filters,
     sns_groups,
     sns_sizes,
+    streams,
     template_urls,
     wrong_keys,
 )
@@ -41,6 +42,7 @@ if __name__ == "__main__":
     sns_filters.install()
     sns_groups.install()
     sns_sizes.install()
+    streams.install()
     template_urls.install()
     change_sets.install()
     retained.install()
