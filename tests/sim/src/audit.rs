@@ -44,6 +44,8 @@ pub enum Problem {
     DeadLetteredUnseen,
     /// Events are still on their way 30 minutes after the last fault.
     Stuck,
+    /// An event has waited in the outbox for longer than the backlog's alarm allows, and a sweep has not reported that.
+    NoAlarm,
     /// A dry run did not predict what the deliveries of an event did.
     WrongDryRun,
     /// A timer fired before it was due, by more than the error of a clock.
@@ -101,13 +103,14 @@ pub(crate) struct Effect {
 
 impl Problem {
     /// All problems.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Lost,
         Self::AppliedTwice,
         Self::OutOfOrder,
         Self::NeedlessQuarantine,
         Self::DeadLetteredUnseen,
         Self::Stuck,
+        Self::NoAlarm,
         Self::WrongDryRun,
         Self::FiredEarly,
         Self::FiredAfterCancel,
@@ -131,6 +134,7 @@ impl Problem {
             Self::NeedlessQuarantine => "needless_quarantine",
             Self::DeadLetteredUnseen => "dead_lettered_unseen",
             Self::Stuck => "stuck",
+            Self::NoAlarm => "no_alarm",
             Self::WrongDryRun => "wrong_dry_run",
             Self::FiredEarly => "fired_early",
             Self::FiredAfterCancel => "fired_after_cancel",

@@ -35,7 +35,7 @@ use crate::sns::Topics;
 use crate::sqs::{Message, QueueClient};
 use crate::streams::{Record, SWEEP_INTERVAL, stream_event};
 use crate::topology::{Subscriber, Topic};
-use crate::world::{TIMERS, World, millis};
+use crate::world::{TIMERS, World, lock, millis};
 
 /// `maxReceiveCount` of every queue.
 pub(crate) const MAX_RECEIVES: u32 = 1000;
@@ -384,6 +384,7 @@ pub(crate) async fn fire_timers(world: &Arc<World>) {
 
 /// A process of the sweeper.
 pub(crate) struct SweeperProcess {
+    world: Arc<World>,
     database: Database,
     sweeper: Sweeper,
 }
@@ -391,15 +392,22 @@ pub(crate) struct SweeperProcess {
 impl SweeperProcess {
     pub(crate) fn start(world: &Arc<World>) -> Self {
         let topics = Arc::new(SweptTopics(Topics(Arc::clone(world))));
-        let database = database(world);
+        // With a clock that is a day ahead, the sweeper believes that the stream has lost every record.
+        let is_eager = world.mutant == Some(Mutant::EagerSweeper);
+        let database =
+            if is_eager { database_with_clock(world, SignedDuration::from_hours(24)) } else { database(world) };
         let sweeper = Sweeper::new(database.clone(), topics, "outbox", routes(world))
             .quarantine("quarantine")
             .keep_published(world.keep_days());
-        Self { database, sweeper }
+        let sweeper = if is_eager { sweeper.sweep_after(Duration::from_mins(24 * 60 + 5)) } else { sweeper };
+        Self { world: Arc::clone(world), database, sweeper }
     }
 
     pub(crate) async fn sweep(&self) {
         // An error is logged, and the next sweep tries again.
-        let _ = self.sweeper.sweep(Deadline::after(self.database.now(), RELAY_TIMEOUT)).await;
+        let started_at = self.world.time();
+        if let Ok(swept) = self.sweeper.sweep(Deadline::after(self.database.now(), RELAY_TIMEOUT)).await {
+            lock(&self.world.published).note_sweep(started_at, &swept);
+        }
     }
 }

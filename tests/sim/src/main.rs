@@ -8,7 +8,7 @@
 //! | `CALM=1` | single calls fail, but no service is down |
 //! | `MUTANT` | replaces a part of oncebox by a naive design, and stops when it is caught; `list` lists the names |
 //! | `SERIAL=1` | runs only the oracle, which otherwise gets every seed too. It draws five cases for each. `SERIAL=conditions` keeps only the one whose handlers have conditions, and `SERIAL=checked` the two that read in every way with the default settings |
-//! | `ORDER=1` | runs only the writers that overlap on one aggregate, which otherwise get every seed too, and counts the swaps. It takes `SEEDS`, `CALM` and the mutants `no-head` and `plain-read` |
+//! | `ORDER=1` | runs only the writers that overlap on one aggregate, which otherwise get every seed too, and counts the swaps. It takes `SEEDS`, `CALM` and the mutants `no-head`, `plain-read` and `eager-sweeper` |
 //! | `LOAD=1` | simulates failures under load, and writes the tables in `docs/figures.md` and `tests/sim/README.md` |
 //! | `OUTAGES=1` | simulates long outages, and writes their tables in `docs/figures.md`; `providers` runs only those of providers, and a key of their table prints that row |
 
@@ -138,12 +138,16 @@ fn count_swaps(mutant: Option<Mutant>) -> ExitCode {
     for seed in first..first + seeds {
         let plan = if setting::<u8>("CALM").is_some() { Plan::without_outages(seed) } else { Plan::draw(seed) };
         let (ordered, total) = (overlap_commits(&plan, mutant), &mut totals[usize::from(seed % 2 == 1)]);
-        for (name, count) in
-            [("seeds", 1), ("events", ordered.events), ("swept", ordered.swept), ("shared", ordered.shared)]
-        {
+        for (name, count) in [
+            ("seeds", 1),
+            ("events", ordered.events),
+            ("swept", ordered.swept),
+            ("shared", ordered.shared),
+            ("alarms", ordered.alarms),
+        ] {
             total.count(name, count as u64);
         }
-        for problem in [Problem::OutOfOrder, Problem::Lost, Problem::Stuck] {
+        for problem in [Problem::OutOfOrder, Problem::Lost, Problem::Stuck, Problem::NoAlarm] {
             total
                 .count(problem.name(), ordered.findings.iter().filter(|found| found.problem == problem).count() as u64);
         }

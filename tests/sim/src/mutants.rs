@@ -76,11 +76,13 @@ pub enum Mutant {
     NoHead,
     /// The relay takes a row for published if a consistent read misses it.
     PlainRead,
+    /// The sweeper publishes the rows of a head after 5 minutes, although only the relay can learn their order.
+    EagerSweeper,
 }
 
 impl Mutant {
     /// All mutants with a mistake.
-    pub const ALL: [Self; 34] = [
+    pub const ALL: [Self; 35] = [
         Self::DualWrite,
         Self::CheckThenInsert,
         Self::AcknowledgeFirst,
@@ -115,6 +117,7 @@ impl Mutant {
         Self::DiscardRemovesFirst,
         Self::NoHead,
         Self::PlainRead,
+        Self::EagerSweeper,
     ];
 
     /// Returns the name, whether the relay is replaced, and the consumers that are replaced.
@@ -156,6 +159,7 @@ impl Mutant {
             Self::DiscardRemovesFirst => ("discard-removes-first", false, &[]),
             Self::NoHead => ("no-head", false, &[]),
             Self::PlainRead => ("plain-read", false, &[]),
+            Self::EagerSweeper => ("eager-sweeper", false, &[]),
         }
     }
 
@@ -192,7 +196,7 @@ impl Mutant {
     }
 
     pub(crate) fn concerns_order(self) -> bool {
-        matches!(self, Self::NoHead | Self::PlainRead)
+        matches!(self, Self::NoHead | Self::PlainRead | Self::EagerSweeper)
     }
 
     pub(crate) fn replaces_producer(self) -> bool {

@@ -4,8 +4,9 @@
 //! that AWS allows: a row is applied up to 3 s after its commit, and the items of an aggregate are in different shards. The writers
 //! are producers, and handlers whose commits share transactions. With an odd seed, they number their events.
 //!
-//! The oracle takes the order of the commits from the tables, and does not use the library. The sweeper does not know the order of
-//! commits without sequences that the relay has not received, so it must then keep only the order within each commit.
+//! In each run, the relay is also down for 10 minutes or 3 hours, while the sweeper runs.
+//!
+//! The oracle takes the order of the commits from the tables, and does not use the library.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -13,13 +14,14 @@ use std::time::Duration;
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
 use futures::future::{BoxFuture, join, join_all};
+use jiff::Timestamp;
 use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::dynamodb::{Database, Item, Table, Write};
 use oncebox::effect::{Effects, Reads};
 use oncebox::event::{Emit, Message};
 use oncebox::operations::{Replay, Selection};
 use oncebox::outbox::{Destination, Format, Outbox, Routes, Transaction};
-use oncebox::relay::{OutboundMessage, PublishError, Publisher};
+use oncebox::relay::{OutboundMessage, PublishError, Publisher, Swept};
 use oncebox::time::Deadline;
 use oncebox_testing::{Change, SqsBatch, item, text};
 use serde::Deserialize;
@@ -49,6 +51,8 @@ const NUMBERS_PER_COMMIT: u64 = 10;
 const SUBSCRIBER: Subscriber = Subscriber::Billing;
 /// How many sweeps everything can take after the last fault.
 const MAX_SWEEPS: u32 = 30;
+/// The threshold of the backlog's alarm in the templates.
+const ALARM_AGE: Duration = Duration::from_mins(10);
 
 /// What the FIFO topic has got.
 #[derive(Debug, Default)]
@@ -57,6 +61,23 @@ pub(crate) struct Published {
     pub(crate) accepted: Vec<String>,
     /// The events that the sweeper has sent.
     swept: HashSet<String>,
+    sweeps: Vec<Sweep>,
+}
+
+/// A sweep that has read the whole table.
+#[derive(Debug)]
+struct Sweep {
+    started_at: Timestamp,
+    /// How many events the topic had accepted at its end.
+    accepted: usize,
+    raises_alarm: bool,
+}
+
+impl Published {
+    pub(crate) fn note_sweep(&mut self, started_at: Timestamp, swept: &Swept) {
+        let (accepted, raises_alarm) = (self.accepted.len(), swept.backlog_age.is_some_and(|age| age > ALARM_AGE));
+        self.sweeps.extend(swept.is_complete.then_some(Sweep { started_at, accepted, raises_alarm }));
+    }
 }
 
 /// The topics as the sweeper reaches them.
@@ -86,17 +107,28 @@ pub struct Ordered {
     pub swept: usize,
     /// Transactions that several handlers have shared.
     pub shared: usize,
+    /// Sweeps whose backlog has raised the alarm.
+    pub alarms: usize,
     /// What must not happen.
     pub findings: Vec<Finding>,
 }
 
 pub(crate) async fn simulate(plan: &Plan, mutant: Option<Mutant>) -> Ordered {
     let mut plan = plan.clone();
-    let fault = |(target, failure)| Fault { target, failure, from: 0, until: plan.seconds, share: 0.05 };
+    let until = plan.seconds;
+    let fault = |(target, failure)| Fault { target, failure, from: 0, until, share: 0.05 };
     let crashes = [Target::Api, Target::Relay, Target::Consumer(SUBSCRIBER)].map(|target| (target, Failure::Crashes));
     let lost_answers = [Target::DynamoDb, Target::Topic(Topic::Ledger)].map(|target| (target, Failure::LosesAnswers));
     let faults = Vec::from_iter(crashes.into_iter().chain(lost_answers).map(fault));
     plan.faults.extend(faults);
+    // The two lowest bits of the seed choose other things.
+    let (from, minutes) = (fastrand::u64(..=plan.seconds / 2), if plan.seed / 4 % 4 == 1 { 180 } else { 10 });
+    plan.faults.push(Fault {
+        from,
+        until: from + 60 * minutes,
+        share: 1.0,
+        ..fault((Target::Relay, Failure::Throttles))
+    });
 
     let world = Arc::new(World::new(plan, mutant, false));
     *lock(&world.lateness) = Some(Box::new(late_rows));
@@ -216,22 +248,28 @@ async fn audit(world: &Arc<World>) -> Ordered {
     let records = world.tables.stream("outbox");
     let inserted = records.iter().filter(|record| record.change == Change::Insert);
     let rows = inserted.filter_map(|record| record.new_image.as_ref());
-    let (ids, committed): (Vec<_>, Vec<_>) =
-        rows.filter_map(|row| Some((string(row, "sk"), fact(string(row, "body"))?))).unzip();
-    let Published { accepted, swept } = std::mem::take(&mut *lock(&world.published));
+    let (rows, committed): (Vec<_>, Vec<_>) = rows.filter_map(|row| Some((row, fact(string(row, "body"))?))).unzip();
+    let Published { accepted, swept, sweeps } = std::mem::take(&mut *lock(&world.published));
 
-    let mut problems = compare(&committed, &accepted, |event| !has_sequences(world) && swept.contains(event));
+    let mut problems = compare(&committed, &accepted);
+    for (row, event) in rows.iter().zip(&committed) {
+        let created_at = Timestamp::from_millisecond(row["created_at"].as_n().unwrap().parse().unwrap()).unwrap();
+        let due_at = created_at + ALARM_AGE + functions::MAX_CLOCK_ERROR;
+        let place = accepted.iter().position(|name| *name == event.name).unwrap_or(usize::MAX);
+        if sweeps.iter().any(|sweep| sweep.started_at > due_at && sweep.accepted <= place && !sweep.raises_alarm) {
+            problems.push((Problem::NoAlarm, event.name.clone()));
+        }
+    }
     problems.extend(left_behind(world).map(|item| (Problem::Stuck, string(&item, "sk").to_owned())));
     if world.keep_days() > 0 {
         let topics = Arc::new(Topics(Arc::clone(world)));
         let replay = Replay::new(functions::without_network(world), topics, "outbox", functions::routes(world));
         replay.rows(&Selection::default(), None, Duration::from_secs(600)).await.unwrap();
-        // A row that the sweeper has published has no position in the stream.
-        problems.extend(compare(&committed, &lock(&world.published).accepted, |_| !swept.is_empty()));
+        problems.extend(compare(&committed, &lock(&world.published).accepted));
     }
 
     let commits_of = |head: &Item| {
-        let listed = ids.iter().zip(&committed).filter(|(id, _)| string(head, "rows").contains(**id));
+        let listed = rows.iter().zip(&committed).filter(|(row, _)| string(head, "rows").contains(string(row, "sk")));
         HashSet::<u64>::from_iter(listed.map(|(_, event)| number(&event.name) / NUMBERS_PER_COMMIT)).len()
     };
     let heads = records.iter().filter_map(|record| record.new_image.as_ref()).filter(|item| streams::is_head(item));
@@ -240,12 +278,13 @@ async fn audit(world: &Arc<World>) -> Ordered {
         events: committed.len(),
         swept: swept.len(),
         shared: heads.filter(|head| commits_of(head) > 1).count(),
+        alarms: sweeps.iter().filter(|sweep| sweep.raises_alarm).count(),
         findings: problems.into_iter().map(finding).collect(),
     }
 }
 
-/// Compares the events that the topic has accepted with those that were committed. An event that `is_excused` may pass other commits.
-fn compare(committed: &[Fact], accepted: &[String], is_excused: impl Fn(&str) -> bool) -> Vec<(Problem, String)> {
+/// Compares the events that the topic has accepted with those that were committed.
+fn compare(committed: &[Fact], accepted: &[String]) -> Vec<(Problem, String)> {
     let mut problems = Vec::new();
     let mut waiting = BTreeMap::<&str, Vec<&str>>::new();
     for event in committed {
@@ -253,9 +292,7 @@ fn compare(committed: &[Fact], accepted: &[String], is_excused: impl Fn(&str) ->
     }
     for event in accepted {
         let Some(waiting) = waiting.values_mut().find(|waiting| waiting.contains(&event.as_str())) else { continue };
-        let commit = |event: &str| number(event) / NUMBERS_PER_COMMIT;
-        let mut passed = waiting.iter().take_while(|earlier| **earlier != event.as_str());
-        if passed.any(|earlier| !is_excused(event) || commit(earlier) == commit(event)) {
+        if waiting[0] != event.as_str() {
             problems.push((Problem::OutOfOrder, event.clone()));
         }
         waiting.retain(|earlier| *earlier != event.as_str());

@@ -10,10 +10,11 @@ use std::time::Duration;
 use fastrand::Rng;
 use jiff::{SignedDuration, Timestamp};
 use oncebox::operations::MistakeLog;
-use oncebox::time::Clock;
-use oncebox_testing::{CountedIds, MemoryStore, PausedClock};
+use oncebox::time::{Clock, IdGenerator};
+use oncebox_testing::{MemoryStore, PausedClock};
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use crate::conflicts::Transactions;
 use crate::deployments::Deployments;
@@ -43,6 +44,18 @@ pub(crate) const TIMERS: &str = "timers";
 /// The user's table that records each scheduling and each cancel.
 pub(crate) const TIMER_COMMANDS: &str = "timer-commands";
 
+/// Ids as in production, where those of one millisecond have a random order.
+#[derive(Debug, Clone)]
+pub(crate) struct SeededIds(Arc<Mutex<Rng>>);
+
+impl IdGenerator for SeededIds {
+    fn generate(&self, now: Timestamp) -> Uuid {
+        let mut random = [0; 10];
+        lock(&self.0).fill(&mut random);
+        uuid::Builder::from_unix_timestamp_millis(now.as_millisecond().try_into().unwrap(), &random).into_uuid()
+    }
+}
+
 pub(crate) struct World {
     pub(crate) plan: Plan,
     /// A generator for each fault, so that a run stays the same without a fault that never struck.
@@ -56,7 +69,7 @@ pub(crate) struct World {
     pub(crate) observed: Mutex<Observed>,
     started: Instant,
     pub(crate) clock: PausedClock,
-    pub(crate) ids: CountedIds,
+    pub(crate) ids: SeededIds,
     /// The tables. Only the audit reads them without the simulated network.
     pub(crate) tables: MemoryStore,
     pub(crate) due_index: Mutex<DueIndex>,
@@ -100,6 +113,7 @@ impl World {
         let random = |fault: &Fault| Mutex::new(Rng::with_seed(plan.seed ^ fault.number()));
         Self {
             fault_randoms: plan.faults.iter().map(random).collect(),
+            ids: SeededIds(Arc::new(Mutex::new(Rng::with_seed(plan.seed)))),
             deployments: Deployments::draw(&plan),
             lateness: Mutex::new((!plan.is_measured()).then(|| Box::new(usual_lateness) as Lateness)),
             unapplied: Mutex::default(),
@@ -116,7 +130,6 @@ impl World {
             observed: Mutex::default(),
             started: Instant::now(),
             clock: PausedClock::start(),
-            ids: CountedIds::default(),
             tables,
             due_index: Mutex::default(),
             interventions: Mutex::default(),

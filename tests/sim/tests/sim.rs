@@ -96,14 +96,17 @@ fn a_final_discard_holds_beside_copies_crashes_calls_rollbacks_and_restores() {
 }
 
 #[test]
-fn a_fifo_topic_gets_overlapping_commits_in_their_order() {
-    let (mut events, mut shared) = (0, 0);
+fn a_fifo_topic_gets_overlapping_commits_in_their_order_although_the_relay_is_down_for_a_while() {
+    let (mut events, mut shared, mut alarms) = (0, 0, 0);
     for plan in (1..=12).map(Plan::without_outages) {
         let ordered = overlap_commits(&plan, None);
         assert_eq!(ordered.findings, [], "seed {}", plan.seed);
-        (events, shared) = (events + ordered.events, shared + ordered.shared);
+        (events, shared, alarms) = (events + ordered.events, shared + ordered.shared, alarms + ordered.alarms);
     }
-    assert!(events > 1_000 && shared > 10, "{events} events, {shared} shared transactions");
+    assert!(
+        events > 1_000 && shared > 10 && alarms > 100,
+        "{events} events, {shared} shared transactions, {alarms} alarms"
+    );
 }
 
 /// The shop has the faults of billing.
@@ -150,7 +153,7 @@ fn the_mistake_of_every_mutant_is_found() {
             Mutant::DiscardWithoutRow => &[Problem::ActedAfterDiscard],
             Mutant::DiscardTrustsPreview => &[Problem::HiddenByDiscard],
             Mutant::DiscardRemovesFirst => &[Problem::RemovedByFailedDiscard],
-            Mutant::NoHead | Mutant::PlainRead => &[Problem::OutOfOrder],
+            Mutant::NoHead | Mutant::PlainRead | Mutant::EagerSweeper => &[Problem::OutOfOrder],
             _ => &Problem::ALL,
         };
         let is_expected = |finding: &Finding| expected.contains(&finding.problem);
@@ -184,6 +187,7 @@ fn a_failure_under_load_costs_only_its_own_share() {
         ("folded_write_units", 2.0..3.0),
         ("beside_busy_wait_ms", 0.0..2000.0),
         ("ordered_events_per_second", 1.0..1.5),
+        ("fifo_aggregate_per_second", 30.0..60.0),
         ("sweeper_rows_per_second", 2500.0..5500.0),
         ("timer_late_p99_seconds", 1.0..10.0),
         ("timers_per_second", 1000.0..2500.0),

@@ -7,14 +7,15 @@ use std::sync::{Arc, Mutex};
 
 use futures::future::{BoxFuture, join_all};
 use oncebox::dynamodb::{Database, Item};
-use oncebox::outbox::Destination;
+use oncebox::outbox::{Destination, Transaction};
 use oncebox::relay::{OutboundMessage, PublishError, Publisher, Relay, Sweeper};
 use oncebox::time::Deadline;
 use oncebox_testing::{Change, item, number, text};
 use tokio::time::sleep;
 
 use super::measurement::{Measurement, Size, ratio, world};
-use crate::functions::{RELAY_TIMEOUT, database, routes};
+use crate::events::{BalanceMoved, Fact, Poison};
+use crate::functions::{self, RELAY_TIMEOUT, database, routes};
 use crate::latency::{self, about};
 use crate::plan::{Capacity, Failure, Fault, Target};
 use crate::streams::{BATCH_SIZE, Record, SWEEP_INTERVAL, stream_event};
@@ -57,6 +58,33 @@ pub(super) async fn sweeper_backlog(size: Size, rows: u64) -> Measurement {
     };
     let published = lock(&system.published).len() as u64;
     system.finish(ratio(published * 1000, time)).await
+}
+
+/// Returns the events per second that the relay publishes to a FIFO topic, from a backlog of one aggregate.
+pub(super) async fn fifo_aggregate(size: Size, events_per_commit: u64) -> Measurement {
+    let system = System::new(Vec::new());
+    let (world, outbox) = (&system.world, functions::outbox(&system.world));
+    for _ in 0..size.length(1_000, 100) / events_per_commit {
+        let events = (0..events_per_commit).map(|_| {
+            let name = system.rows.fetch_add(1, Ordering::Relaxed).to_string();
+            BalanceMoved(Fact { name, account: "a1".to_owned(), cents: 100, poison: Poison::None })
+        });
+        outbox.commit(events.fold(Transaction::new(), Transaction::emit)).await.unwrap();
+    }
+
+    let (start, relay) = (world.now(), Relay::new(system.database.clone(), system.clone(), "outbox", routes(world)));
+    let records =
+        Vec::from_iter(world.tables.stream("outbox").into_iter().zip(1..).map(|(record, sequence_number)| Record {
+            sequence_number,
+            written_at: start,
+            change: record.change,
+            row: record.new_image.unwrap(),
+        }));
+    for batch in records.chunks(BATCH_SIZE) {
+        assert!(relay.handle(&stream_event(batch), system.deadline()).await.unwrap().batch_item_failures.is_empty());
+    }
+    let rate = ratio(lock(&system.published).len() as u64 * 1000, world.now() - start);
+    system.finish(rate).await
 }
 
 impl System {

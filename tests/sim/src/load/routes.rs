@@ -19,6 +19,7 @@ use tokio::time::sleep;
 use tower::ServiceExt;
 
 use super::measurement::{BACKLOG_SECONDS, Measurement, Size, ratio, world};
+use crate::events::{BalanceMoved, Fact, Poison};
 use crate::functions;
 use crate::plan::Capacity;
 use crate::world::World;
@@ -30,6 +31,8 @@ pub(super) enum Route {
     Checked,
     /// It also lists rows whose parent is the price, and inserts one.
     Lists,
+    /// It reads without a check, and emits an event of one aggregate to a FIFO topic.
+    EmitsInOrder,
 }
 
 #[derive(Deserialize)]
@@ -81,7 +84,7 @@ async fn send(world: Arc<World>, kind: Route, key: String) -> StatusCode {
     let request = Request::post("/").header("idempotency-key", &key).body(Body::empty()).unwrap();
     let route = move |commit: Commit| async move {
         let prices = Table::new("effects", ["id"]);
-        let prices = if kind == Route::Unchecked { prices.unchecked() } else { prices };
+        let prices = if matches!(kind, Route::Unchecked | Route::EmitsInOrder) { prices.unchecked() } else { prices };
         let decide = async |reads: Reads| {
             let Price { cents } = reads.get_item(&prices, "price").await?.unwrap();
             let mut writes =
@@ -90,6 +93,10 @@ async fn send(world: Arc<World>, kind: Route, key: String) -> StatusCode {
                 let rows = Table::new("listed", ["id", "line"]).guarded_by(&prices, "changes");
                 reads.all::<IgnoredAny>(rows.list("price").begins_with(&key)).await?;
                 writes = writes.apply(rows.insert(json!({ "id": "price", "line": key })));
+            }
+            if kind == Route::EmitsInOrder {
+                let fact = Fact { name: key.clone(), account: "a1".to_owned(), cents, poison: Poison::None };
+                writes = writes.emit(BalanceMoved(fact));
             }
             Ok((writes, ()))
         };

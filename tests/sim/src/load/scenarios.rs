@@ -46,7 +46,7 @@ const INSTANCES: &[u64] = &[20, 1, 5, 50];
 pub(super) const CONTENTION: &str = "worst_contention_ratio";
 pub(super) const RECOVERY: &str = "worst_recovery_ratio";
 
-pub(super) const SCENARIOS: [Scenario; 40] = [
+pub(super) const SCENARIOS: [Scenario; 42] = [
     Scenario {
         key: RECOVERY,
         description: "Rate of a backlog that has failed before, to that of a new one, on 24 instances",
@@ -372,6 +372,22 @@ pub(super) const SCENARIOS: [Scenario; 40] = [
         range: (&[300_000, 100_000], "rows"),
         limit: Limit::AtLeast(4000.0),
         scales: true,
+    },
+    Scenario {
+        key: "fifo_aggregate_per_second",
+        description: "Events of one aggregate that the relay publishes to a FIFO topic",
+        series: series!("" => relays::fifo_aggregate),
+        range: (&[1, 10], "events in a commit"),
+        limit: Limit::AtLeast(30.0),
+        scales: false,
+    },
+    Scenario {
+        key: "fifo_route_unavailable_percent",
+        description: "Requests that get status 503, if each emits an event of the same aggregate to a FIFO topic",
+        series: series!("" => |size, rate| routes::unavailable_percent(Route::EmitsInOrder, size, rate)),
+        range: (&[100, 40], "requests/s"),
+        limit: Limit::AtMost(35.0),
+        scales: false,
     },
     Scenario {
         key: "timer_late_p99_seconds",
