@@ -386,7 +386,7 @@ pub(super) const SCENARIOS: [Scenario; 42] = [
         description: "Requests that get status 503, if each emits an event of the same aggregate to a FIFO topic",
         series: series!("" => |size, rate| routes::unavailable_percent(Route::EmitsInOrder, size, rate)),
         range: (&[100, 40], "requests/s"),
-        limit: Limit::AtMost(35.0),
+        limit: Limit::AtMost(20.0),
         scales: false,
     },
     Scenario {
