@@ -1,6 +1,6 @@
 //! Runs the command of a request, and sends its page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::sync::{Mutex, mpsc};
 
 use super::live::Live;
@@ -58,7 +58,7 @@ impl Ui<'_> {
         let _ = browser.send(with_gaps(&aws, content).into_string() + &end).await;
     }
 
-    async fn content(&self, aws: &Aws, request: Request) -> Result<Markup, Failure> {
+    async fn content(&self, aws: &Aws, request: Request) -> Result<Html, Failure> {
         // A function may have been deployed since the last request.
         let find = || discovery::find(aws, self.scope);
         let is_whole = || aws.gaps.all().is_empty();
@@ -131,8 +131,8 @@ impl Ui<'_> {
         aws: &Aws,
         change: Change,
         number: u64,
-        stopped: &mut Option<Markup>,
-    ) -> Result<Markup, Failure> {
+        stopped: &mut Option<Html>,
+    ) -> Result<Html, Failure> {
         let system = &discovery::find(aws, self.scope).await?;
         Ok(match change {
             Change::Repair(form) => {
@@ -168,7 +168,7 @@ impl Ui<'_> {
     }
 }
 
-fn with_gaps(aws: &Aws, content: Result<Markup, Failure>) -> Markup {
+fn with_gaps(aws: &Aws, content: Result<Html, Failure>) -> Html {
     html! { (parts::unread(&aws.gaps.all())) (content.unwrap_or_else(|failure| parts::failure(&failure))) }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures::stream::{self, Stream};
-use maud::Markup;
+use maud::Html;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -81,7 +81,7 @@ impl Live {
     }
 
     pub(super) async fn watch(&self, aws: &Aws, scope: &Scope) {
-        let (mut deployment, mut metrics, mut shown) = (Cached(None), Cached(None), None::<Markup>);
+        let (mut deployment, mut metrics, mut shown) = (Cached(None), Cached(None), None::<Html>);
         loop {
             while self.overview.is_closed() {
                 // The next page must not take an old overview for the present.
@@ -118,7 +118,7 @@ async fn look(
     scope: &Scope,
     deployment: &mut Cached<Result<Deployment, Failure>>,
     metrics: &mut Cached<Result<Metrics, Failure>>,
-) -> (Markup, Duration) {
+) -> (Html, Duration) {
     let Deployment { system, channels, broken, left_out, gaps } =
         match deployment.get(Deployment::read(aws.without_gaps(), scope)).await {
             Ok(deployment) => deployment,

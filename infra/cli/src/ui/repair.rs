@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::stream::{self, StreamExt};
 use jiff::Timestamp;
-use maud::Markup;
+use maud::Html;
 use oncebox::operations::PendingCalls;
 use oncebox::quarantine::Reason;
 
@@ -71,7 +71,7 @@ pub(super) enum Reply {
     /// What it has done, and the events of its first messages.
     Done(Box<Done>, Vec<String>),
     /// A question, or why there is none.
-    Unchanged(Markup),
+    Unchanged(Html),
 }
 
 pub(super) async fn run(aws: &Aws, system: &System, repair: Repair) -> Result<Reply, Failure> {

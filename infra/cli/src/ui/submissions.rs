@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use maud::Markup;
+use maud::Html;
 
 use super::request::Change;
 use super::views::parts;
@@ -30,9 +30,9 @@ struct State {
 /// What a change has done.
 #[derive(Default)]
 pub(super) struct Answer {
-    pub(super) page: Markup,
+    pub(super) page: Html,
     /// What other pages say until somebody has seen this one, if the work has stopped because its page was left.
-    pub(super) stopped: Option<Markup>,
+    pub(super) stopped: Option<Html>,
 }
 
 impl Submissions {
@@ -49,7 +49,7 @@ impl Submissions {
     }
 
     /// Returns the answer to a submission, for which only the first visit calls `make`.
-    pub(super) async fn answer(&self, number: u64, make: impl AsyncFnOnce(Change) -> Answer) -> Markup {
+    pub(super) async fn answer(&self, number: u64, make: impl AsyncFnOnce(Change) -> Answer) -> Html {
         let submission = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&number).cloned();
         let Some(submission) = submission else { return parts::earlier_answer(None) };
         let mut state = submission.lock().await;
@@ -62,9 +62,9 @@ impl Submissions {
     }
 
     /// Waits until the latest change has ended, and returns its notice if it has stopped early.
-    pub(super) async fn stopped(&self) -> Markup {
+    pub(super) async fn stopped(&self) -> Html {
         let latest = self.0.lock().unwrap_or_else(PoisonError::into_inner).values().next_back().cloned();
-        let Some(latest) = latest else { return Markup::default() };
+        let Some(latest) = latest else { return Html::default() };
         latest.lock().await.answer.stopped.clone().unwrap_or_default()
     }
 }

@@ -1,6 +1,6 @@
 //! The forms that repair messages, and what they answer.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::parts::{Tone, banner, conditional, encoded, next_steps, trace_link};
 use crate::commands::quarantine::done::{Done, Warnings};
@@ -36,7 +36,7 @@ pub(super) fn message_address(event: &str, consumer: &str) -> String {
     format!("message?event={}&consumer={}", encoded(event), encoded(consumer))
 }
 
-pub(super) fn read_only() -> Markup {
+pub(super) fn read_only() -> Html {
     html! { p.muted { "To act on this page, start the tool with " code { "--allow-writes" } "." } }
 }
 
@@ -46,7 +46,7 @@ pub(super) fn of_message(
     scope: &Options,
     Standing { fingerprint, open_call }: Standing<'_>,
     allow_writes: bool,
-) -> Markup {
+) -> Html {
     if !allow_writes {
         return read_only();
     }
@@ -79,7 +79,7 @@ pub(super) fn of_message(
     }
 }
 
-pub(super) fn of_list(list: &str, &List { total, ref messages, .. }: &List) -> Markup {
+pub(super) fn of_list(list: &str, &List { total, ref messages, .. }: &List) -> Html {
     let ids = Vec::from_iter(messages.iter().take(MAX_NAMED).map(|message| printable(&message.id))).join(", ");
     let messages = format!("{} ({ids}{})", count(total, "message"), if total > MAX_NAMED { ", …" } else { "" });
     html! {
@@ -93,7 +93,7 @@ pub(super) fn of_list(list: &str, &List { total, ref messages, .. }: &List) -> M
 }
 
 /// Returns the form to which the checkboxes of a list belong.
-pub(super) fn of_selection(list: &str, scope: &Options) -> Markup {
+pub(super) fn of_selection(list: &str, scope: &Options) -> Html {
     let calls = format!("the latest call of {SELECTED}{ENTITIES}");
     html! {
         // The form stays on top of the list, so it has nothing but its buttons.
@@ -127,14 +127,14 @@ pub(super) fn of_selection(list: &str, scope: &Options) -> Markup {
     }
 }
 
-fn before_discard(save_body: Command) -> Markup {
+fn before_discard(save_body: Command) -> Html {
     html! {
         p.muted { (BOTH_DISCARDS) " If that is refused, follow " (REFUSED_FINAL_DISCARD) ". " (ONLY_COPY) " Before either discard, save the output of:" }
         (next_steps(&[save_body.into()]))
     }
 }
 
-fn redrive(label: &str, messages: &str) -> Markup {
+fn redrive(label: &str, messages: &str) -> Html {
     html! { button.primary name="verb" value="redrive" formnovalidate data-confirm={ "Send " (messages) " back?" } { (label) } }
 }
 
@@ -146,7 +146,7 @@ fn resolve_question(provider: &str, call: &str, is_executed: bool) -> String {
     }
 }
 
-fn discard(label: &str, messages: &str) -> Markup {
+fn discard(label: &str, messages: &str) -> Html {
     let question = format!(
         "Remove {messages} for ever, with all unfinished events? {ONLY_COPY} First save the output of the command \
          \"oncebox quarantine show\" on this page. {LATER_COPY} {NO_HANDLER_RUNS}"
@@ -154,7 +154,7 @@ fn discard(label: &str, messages: &str) -> Markup {
     html! { button.danger name="verb" value="discard" formnovalidate data-confirm=(question) { (label) } }
 }
 
-fn response() -> Markup {
+fn response() -> Html {
     html! {
         label { "Status of the response" input name="status" type="number" min="100" max="599" value="200" required; }
         label { "Its body, if the handler needs it" input name="response"; }
@@ -162,7 +162,7 @@ fn response() -> Markup {
 }
 
 /// Shows what a final discard would do, and asks. `list` has the messages to discard.
-pub(crate) fn final_question(plan: &Plan, list: &str, scope: &Options) -> Markup {
+pub(crate) fn final_question(plan: &Plan, list: &str, scope: &Options) -> Html {
     let details = html! {
         (refused(plan))
         (warnings("Warning for ", &plan.done.warnings))
@@ -182,7 +182,7 @@ pub(crate) fn final_question(plan: &Plan, list: &str, scope: &Options) -> Markup
 }
 
 /// Shows which bodies a replacement would change, and asks. `plan` is its dry run, and `replace` has these messages.
-pub(in crate::ui) fn replace_question(plan: &Done, replace: &Replace, ids: &[String], scope: &Options) -> Markup {
+pub(in crate::ui) fn replace_question(plan: &Done, replace: &Replace, ids: &[String], scope: &Options) -> Html {
     let Replace { list, find, replacement } = replace;
     let details = html! {
         p {
@@ -206,7 +206,7 @@ pub(in crate::ui) fn replace_question(plan: &Done, replace: &Replace, ids: &[Str
 }
 
 /// Replaces a question whose dry run has ended early, because its numbers would read as if they were whole.
-pub(crate) fn count_interrupted() -> Markup {
+pub(crate) fn count_interrupted() -> Html {
     let details = html! {
         p { "You left the page before all messages were checked. Nothing was done." }
         p { a href="quarantine" { "Select the messages again" } }
@@ -215,18 +215,18 @@ pub(crate) fn count_interrupted() -> Markup {
 }
 
 /// Says that a repair has ended early. Nobody has seen its answer, so the next pages show this.
-pub(crate) fn stopped(done: &Done, number: u64) -> Markup {
+pub(crate) fn stopped(done: &Done, number: u64) -> Html {
     let details = html! {
         p { (done.headline()) ", and " (done.open()) " left. " a href={ "result?number=" (number) } { "See the result" } }
     };
     banner(Tone::Warning, "The work has stopped, because you left its page", details)
 }
 
-pub(crate) fn nothing_to_discard(plan: &Plan, events: &[String]) -> Markup {
+pub(crate) fn nothing_to_discard(plan: &Plan, events: &[String]) -> Html {
     html! { (done(&plan.done, events)) @if plan.done.selected > 1 { (refused(plan)) } }
 }
 
-fn refused(plan: &Plan) -> Markup {
+fn refused(plan: &Plan) -> Html {
     html! {
         @if !plan.refused.0.is_empty() {
             section.card aria-label="Left out" { h3 { "Left out" } (warnings("", &plan.refused)) }
@@ -234,7 +234,7 @@ fn refused(plan: &Plan) -> Markup {
     }
 }
 
-fn warnings(label: &str, warnings: &Warnings) -> Markup {
+fn warnings(label: &str, warnings: &Warnings) -> Html {
     html! {
         @for (warning, events) in &warnings.0 {
             p { strong { (label) } (printable(warning)) }
@@ -244,7 +244,7 @@ fn warnings(label: &str, warnings: &Warnings) -> Markup {
 }
 
 /// Shows the result of a repair. `events` are those of its first messages.
-pub(crate) fn done(done: &Done, events: &[String]) -> Markup {
+pub(crate) fn done(done: &Done, events: &[String]) -> Html {
     let details = html! {
         @for (error, messages) in &done.failed { p { "failed: " (count(*messages, "message")) ": " (printable(error)) } }
         (warnings("Warning for ", &done.warnings))
@@ -266,7 +266,7 @@ pub(crate) fn done(done: &Done, events: &[String]) -> Markup {
     banner(tone, &done.headline(), details)
 }
 
-pub(crate) fn switched(switched: &Switched) -> Markup {
+pub(crate) fn switched(switched: &Switched) -> Html {
     let details = html! { p { (switched.consequence()) } p { a href="./" { "Back to the overview" } } };
     let verb = if switched.is_enabled { "Resumed" } else { "Paused" };
     banner(Tone::Good, &format!("{verb} {}", switched.consumer), details)

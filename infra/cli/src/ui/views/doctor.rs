@@ -1,12 +1,12 @@
 //! The mistakes of a deployment.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::parts::{Tone, badge, banner, empty};
 use crate::commands::doctor::Diagnosis;
 use crate::wording::{count, printable};
 
-pub(crate) fn page(Diagnosis { findings, warnings }: &Diagnosis, is_whole: bool) -> Markup {
+pub(crate) fn page(Diagnosis { findings, warnings }: &Diagnosis, is_whole: bool) -> Html {
     if findings.is_empty() && warnings.is_empty() {
         return empty(
             is_whole,

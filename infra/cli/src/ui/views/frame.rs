@@ -1,6 +1,6 @@
 //! What every page has.
 
-use maud::{DOCTYPE, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 /// Is replaced with the content of a page, which can take long.
 const CONTENT: &str = "<!-- content -->";
@@ -34,7 +34,7 @@ pub(crate) fn around(title: &str, searched: Option<&str>, place: &str, allow_wri
                 }
                 main #main {
                     div.title { h1 { (title) } span.muted { (place) @if !allow_writes { " · read-only" } } }
-                    (PreEscaped(CONTENT))
+                    (Html::from_already_escaped_const(CONTENT))
                 }
             }
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::parts::{Tone, amount, badge, encoded, millis};
 use crate::commands::status::Concern;
@@ -29,7 +29,7 @@ pub(super) fn tone(concern: &Concern) -> Tone {
     if concern.needs_person { Tone::Bad } else { Tone::Warning }
 }
 
-pub(super) fn draw(snapshot: &Snapshot<'_>) -> Markup {
+pub(super) fn draw(snapshot: &Snapshot<'_>) -> Html {
     let status = &snapshot.health.status;
     let timers = status.timers.iter().map(|one| snapshot.timers(one));
     html! {
@@ -45,7 +45,7 @@ pub(super) fn draw(snapshot: &Snapshot<'_>) -> Markup {
     }
 }
 
-fn column(title: &str, nodes: Vec<Markup>) -> Markup {
+fn column(title: &str, nodes: Vec<Html>) -> Html {
     html! {
         div.column {
             h3 { (title) }
@@ -55,7 +55,7 @@ fn column(title: &str, nodes: Vec<Markup>) -> Markup {
 }
 
 impl Snapshot<'_> {
-    fn outbox(&self, outbox: &Outbox) -> Markup {
+    fn outbox(&self, outbox: &Outbox) -> Html {
         let table = &*outbox.table;
         let (tone, state) = self.state(table).unwrap_or(if outbox.has_more {
             (Tone::Neutral, "not read")
@@ -84,7 +84,7 @@ impl Snapshot<'_> {
         }
     }
 
-    fn timers(&self, timers: &Figures) -> Markup {
+    fn timers(&self, timers: &Figures) -> Html {
         let (tone, state) = self.state(&timers.table).unwrap_or((Tone::Good, "healthy"));
         html! {
             li.node.(tone) {
@@ -94,7 +94,7 @@ impl Snapshot<'_> {
         }
     }
 
-    fn channel(&self, channel: &Channel) -> Markup {
+    fn channel(&self, channel: &Channel) -> Html {
         let arn = channel.arn.as_deref();
         let rate = |metric| Some(self.metrics?.rate(metric, arn?));
         let (tone, state) = match rate(Metric::NotAccepted) {
@@ -124,7 +124,7 @@ impl Snapshot<'_> {
         }
     }
 
-    fn consumer(&self, consumer: &Consumer) -> Markup {
+    fn consumer(&self, consumer: &Consumer) -> Html {
         let (name, status) = (&consumer.name, &self.health.status);
         let is_read = status.is_quarantine_read && consumer.missing_queues.is_empty() && consumer.log_error.is_none();
         // A function has a row for each queue, and its own figures only in the first one.
@@ -168,10 +168,10 @@ fn id(channel: &Channel) -> String {
     format!("channel-{}", channel.arn.as_deref().unwrap_or_default())
 }
 
-fn figure(name: &str, value: impl Render) -> Markup {
+fn figure(name: &str, value: impl ToHtml) -> Html {
     html! { div { dt { (name) } dd { (value) } } }
 }
 
-fn per_minute(name: &str, rate: Option<f64>) -> Markup {
+fn per_minute(name: &str, rate: Option<f64>) -> Html {
     figure(name, html! { (rate.map_or_else(|| "?".to_owned(), amount)) small { "/min" } })
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::actions::Standing;
 use super::parts::{Tone, badge, banner, failure, next_steps, timestamp, trace_link};
@@ -17,7 +17,7 @@ use crate::ui::request::NewBody;
 use crate::wording::{CANCELLED, EDITED, NOT_CONFIRMED, count, printable, stored_error};
 
 /// `open_calls` has an entry for each message.
-pub(crate) fn page(details: &Details, open_calls: &[Option<OpenCall>], scope: &Options, allow_writes: bool) -> Markup {
+pub(crate) fn page(details: &Details, open_calls: &[Option<OpenCall>], scope: &Options, allow_writes: bool) -> Html {
     html! {
         @for (message, open_call) in details.messages.iter().zip(open_calls) {
             section.card {
@@ -45,7 +45,7 @@ pub(crate) fn fingerprint(body: &str) -> u64 {
     hasher.finish()
 }
 
-fn facts(message: &Detail) -> Markup {
+fn facts(message: &Detail) -> Html {
     let texts = [
         ("Type", &message.event_type),
         ("Came from", &message.received_from),
@@ -65,7 +65,7 @@ fn facts(message: &Detail) -> Markup {
     }
 }
 
-fn history(message: &Detail) -> Markup {
+fn history(message: &Detail) -> Html {
     let mut failures = BTreeMap::from([(message.first_failed_at, "quarantined".to_owned())]);
     let earlier = message.history.iter().filter_map(|action| action.cause.as_ref());
     let earlier = earlier.filter(|cause| !is_edit(&message.history, cause.failed_at, &cause.error));
@@ -82,7 +82,7 @@ fn history(message: &Detail) -> Markup {
     html! { dl.facts { @for (at, text) in entries { dt { (timestamp(at)) } dd { (printable(&text)) } } } }
 }
 
-fn body(Detail { id, consumer, body, fingerprint: shown, .. }: &Detail, allow_writes: bool) -> Markup {
+fn body(Detail { id, consumer, body, fingerprint: shown, .. }: &Detail, allow_writes: bool) -> Html {
     // The link leads here, so the browser keeps the place and the focus.
     let anchor = format!("body-{shown}");
     html! {
@@ -101,7 +101,7 @@ fn body(Detail { id, consumer, body, fingerprint: shown, .. }: &Detail, allow_wr
 }
 
 /// Returns the form that replaces a body, with further `buttons`.
-fn editor(NewBody { event, consumer, body, shown, shown_body, .. }: &NewBody, buttons: Markup) -> Markup {
+fn editor(NewBody { event, consumer, body, shown, shown_body, .. }: &NewBody, buttons: Html) -> Html {
     html! {
         form method="post" action="edit" autocomplete="off" {
             input type="hidden" name="event" value=(event);
@@ -119,7 +119,7 @@ fn editor(NewBody { event, consumer, body, shown, shown_body, .. }: &NewBody, bu
 }
 
 /// Asks before broken JSON replaces a body.
-pub(in crate::ui) fn json_question(new: &NewBody, (line, column): (usize, usize), scope: &Options) -> Markup {
+pub(in crate::ui) fn json_question(new: &NewBody, (line, column): (usize, usize), scope: &Options) -> Html {
     let details = html! {
         p { "The mistake is at line " (line) ", column " (column) ". Nothing was done, so you can correct your text below." }
         p { "An edit keeps no copy of the old body, which can be the only one. If your text is meant like this, first save the output of:" }
@@ -130,11 +130,11 @@ pub(in crate::ui) fn json_question(new: &NewBody, (line, column): (usize, usize)
 }
 
 /// Shows why an edit has failed, and keeps its text.
-pub(in crate::ui) fn failed_edit(cause: &Failure, new: &NewBody) -> Markup {
+pub(in crate::ui) fn failed_edit(cause: &Failure, new: &NewBody) -> Html {
     html! { (failure(cause)) (typed_text(new, html! {})) }
 }
 
-fn typed_text(new: &NewBody, buttons: Markup) -> Markup {
+fn typed_text(new: &NewBody, buttons: Html) -> Html {
     html! {
         section.card {
             header { h2 { "Your text" } a href=(actions::message_address(&new.event, &new.consumer)) { "Show the message" } }

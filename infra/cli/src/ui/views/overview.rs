@@ -1,7 +1,7 @@
 //! Answers "is anything wrong?", and shows where.
 
 use jiff::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::actions::SELECTED;
 use super::map::{self, Snapshot};
@@ -16,7 +16,7 @@ use crate::text::Text;
 use crate::wording::printable;
 
 /// Returns the page that the script fills. With a system, it can pause the consumers.
-pub(crate) fn page(system: Option<&System>) -> Markup {
+pub(crate) fn page(system: Option<&System>) -> Html {
     let offline =
         html! { p { "The figures below are old. Start " code { "oncebox ui" } " again, and open its address." } };
     html! {
@@ -33,7 +33,7 @@ pub(crate) fn page(system: Option<&System>) -> Markup {
     }
 }
 
-pub(crate) fn live(snapshot: &Snapshot<'_>, gaps: &[Text], now: Timestamp) -> Markup {
+pub(crate) fn live(snapshot: &Snapshot<'_>, gaps: &[Text], now: Timestamp) -> Html {
     let concerns = &snapshot.health.concerns;
     let missing: Vec<_> = snapshot
         .channels
@@ -67,12 +67,12 @@ pub(crate) fn live(snapshot: &Snapshot<'_>, gaps: &[Text], now: Timestamp) -> Ma
 }
 
 /// Warns if the next overview takes long. The warning always has its place, because the script compares elements by position.
-pub(crate) fn with_age(overview: &Markup, is_old: bool) -> Markup {
+pub(crate) fn with_age(overview: &Html, is_old: bool) -> Html {
     let details = html! { p { "The figures below are old. This page updates itself when AWS answers." } };
     html! { div.gaps { @if is_old { (banner(Tone::Warning, "AWS is slow to answer", details)) } } (overview) }
 }
 
-fn concern(concern: &Concern) -> Markup {
+fn concern(concern: &Concern) -> Html {
     html! {
         li {
             (badge(map::tone(concern), concern.state))

@@ -1,6 +1,6 @@
 //! The small parts that several views use.
 
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::conditional::Conditional;
@@ -19,9 +19,9 @@ pub(super) enum Tone {
     Bad,
 }
 
-impl Render for Tone {
-    fn render_to(&self, buffer: &mut String) {
-        buffer.push_str(match self {
+impl ToHtml for Tone {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(match self {
             Self::Good => "good",
             Self::Info => "info",
             Self::Neutral => "neutral",
@@ -31,17 +31,17 @@ impl Render for Tone {
     }
 }
 
-pub(super) fn badge(tone: Tone, text: &str) -> Markup {
+pub(super) fn badge(tone: Tone, text: &str) -> Html {
     html! { span.badge.(tone) { (text) } }
 }
 
 /// Shows the answer of a page in one line, with its details.
-pub(super) fn banner(tone: Tone, headline: &str, details: Markup) -> Markup {
+pub(super) fn banner(tone: Tone, headline: &str, details: Html) -> Html {
     html! { section.banner.(tone) { h2 aria-live="polite" { (printable(headline)) } (details) } }
 }
 
 /// Says that nothing was found, which is good news only if everything was read.
-pub(super) fn empty(is_whole: bool, headline: &str, meaning: &str) -> Markup {
+pub(super) fn empty(is_whole: bool, headline: &str, meaning: &str) -> Html {
     html! {
         section.card.empty {
             @if is_whole { h2 { (headline) } p { (meaning) } } @else { h2 { "Nothing found in what could be read" } }
@@ -50,7 +50,7 @@ pub(super) fn empty(is_whole: bool, headline: &str, meaning: &str) -> Markup {
 }
 
 /// Shows how far the work is. The page hides it as soon as something follows, and shows a notice if nothing does.
-pub(crate) fn progress(Progress { text, share }: &Progress) -> Markup {
+pub(crate) fn progress(Progress { text, share }: &Progress) -> Html {
     let (done, total) = share.unzip();
     html! {
         div.card.progress role="status" {
@@ -61,7 +61,7 @@ pub(crate) fn progress(Progress { text, share }: &Progress) -> Markup {
     }
 }
 
-pub(crate) fn failure(failure: &Failure) -> Markup {
+pub(crate) fn failure(failure: &Failure) -> Html {
     let headline = if matches!(failure, Failure::Usage(_) | Failure::Refusal(_)) {
         "Nothing was done"
     } else {
@@ -71,7 +71,7 @@ pub(crate) fn failure(failure: &Failure) -> Markup {
 }
 
 /// Shows the answer to a form again, if it is still kept.
-pub(crate) fn earlier_answer(answer: Option<&Markup>) -> Markup {
+pub(crate) fn earlier_answer(answer: Option<&Html>) -> Html {
     html! {
         @match answer {
             Some(answer) => { p.muted { "This is the earlier answer. Nothing was repeated." } (answer) },
@@ -80,13 +80,13 @@ pub(crate) fn earlier_answer(answer: Option<&Markup>) -> Markup {
     }
 }
 
-pub(crate) fn unread(gaps: &[Text]) -> Markup {
+pub(crate) fn unread(gaps: &[Text]) -> Html {
     let list = html! { ul { @for gap in gaps { li { (printable(gap)) } } } };
     html! { @if !gaps.is_empty() { (banner(Tone::Warning, "This answer is incomplete", list)) } }
 }
 
 /// Shows advice, and below it the commands, which can be copied.
-pub(super) fn next_steps(lines: &[Text]) -> Markup {
+pub(super) fn next_steps(lines: &[Text]) -> Html {
     let is_words = |part: &Part| !matches!(part, Part::Command(_));
     html! {
         @for run in lines.iter().flat_map(|line| line.parts().chunk_by(|one, next| is_words(one) && is_words(next))) {
@@ -101,17 +101,17 @@ pub(super) fn next_steps(lines: &[Text]) -> Markup {
 }
 
 /// Shows commands below their conditions.
-pub(super) fn conditional<'a>(commands: impl IntoIterator<Item = &'a Conditional>) -> Markup {
+pub(super) fn conditional<'a>(commands: impl IntoIterator<Item = &'a Conditional>) -> Html {
     html! {
         @for (title, lines) in Conditional::sections(commands) { p { strong { (printable(&title)) ":" } } (next_steps(&lines)) }
     }
 }
 
-pub(super) fn trace_link(id: &str) -> Markup {
+pub(super) fn trace_link(id: &str) -> Html {
     html! { @if !id.is_empty() { a.id href={ "trace?event=" (encoded(id)) } { (printable(id)) } } }
 }
 
-pub(super) fn timestamp(millis: i64) -> Markup {
+pub(super) fn timestamp(millis: i64) -> Html {
     let exact = wording::time(millis);
     html! { time title={ (exact) " UTC" } { (exact.split('.').next().unwrap_or_default()) } }
 }

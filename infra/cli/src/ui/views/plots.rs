@@ -1,6 +1,6 @@
 //! Throughput, lag and failures, with one bar for each minute.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::parts::{Tone, amount, axis_end, millis, percent};
 use crate::monitoring::metrics::{MINUTES, Metric, Metrics, Series};
@@ -18,7 +18,7 @@ struct Plot {
     layers: Vec<(&'static str, Tone, Series)>,
 }
 
-pub(super) fn draw(metrics: Option<&Metrics>) -> Markup {
+pub(super) fn draw(metrics: Option<&Metrics>) -> Html {
     let Some(metrics) = metrics else {
         return html! { section.card.empty { h2 { "No plots" } p { "The metrics could not be read." } } };
     };
@@ -70,7 +70,7 @@ pub(super) fn draw(metrics: Option<&Metrics>) -> Markup {
 
 impl Plot {
     /// Draws the last `minutes` of the hour that begins at `start`, with a label at every `step` minutes.
-    fn draw(&self, start: i64, minutes: usize, step: i64) -> Markup {
+    fn draw(&self, start: i64, minutes: usize, step: i64) -> Html {
         let shown = MINUTES - minutes..MINUTES;
         let highest = shown.clone().map(|minute| self.height(minute, self.layers.len())).fold(0.0, f64::max);
         let (end, width) = (axis_end(highest), 1.0 / minutes as f64);

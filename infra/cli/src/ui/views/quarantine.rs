@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use oncebox::quarantine::Reason;
 
 use super::actions;
@@ -20,7 +20,7 @@ pub(crate) fn page(
     providers: &BTreeMap<u64, String>,
     is_whole: bool,
     allow_writes: bool,
-) -> Markup {
+) -> Html {
     html! {
         (filters(system, filter, list.is_filtered()))
         @if let Some(saved) = &list.list {
@@ -57,7 +57,7 @@ pub(crate) fn page(
     }
 }
 
-fn filters(system: &System, filter: &Filter, is_filtered: bool) -> Markup {
+fn filters(system: &System, filter: &Filter, is_filtered: bool) -> Html {
     let owners = system.functions.iter().map(Function::owner).chain(filter.consumer.as_deref()).collect();
     let reasons = Reason::ALL.iter().map(|reason| reason.as_str()).collect();
     html! {
@@ -74,7 +74,7 @@ fn filters(system: &System, filter: &Filter, is_filtered: bool) -> Markup {
     }
 }
 
-fn choice(name: &str, options: BTreeSet<&str>, chosen: Option<&str>) -> Markup {
+fn choice(name: &str, options: BTreeSet<&str>, chosen: Option<&str>) -> Html {
     html! {
         select name=(name) {
             option value="" { "All" }
@@ -84,7 +84,7 @@ fn choice(name: &str, options: BTreeSet<&str>, chosen: Option<&str>) -> Markup {
 }
 
 /// Shows a reason. Garbage is grey, so that it looks different from what customers wait for.
-pub(super) fn reason(reason: &str) -> Markup {
+pub(super) fn reason(reason: &str) -> Html {
     let tone = match Reason::ALL.iter().find(|known| known.as_str() == reason) {
         Some(Reason::Malformed) => Tone::Neutral,
         Some(Reason::Unknown | Reason::TooOld) => Tone::Warning,
@@ -93,7 +93,7 @@ pub(super) fn reason(reason: &str) -> Markup {
     badge(tone, reason)
 }
 
-fn group(group: &Group, TextFilter { error, contains }: &TextFilter) -> Markup {
+fn group(group: &Group, TextFilter { error, contains }: &TextFilter) -> Html {
     let [consumer, why, event_type] = [&group.consumer, &group.reason, &group.event_type].map(|text| encoded(text));
     let texts = [("error", error), ("body", contains)].into_iter();
     let texts =
@@ -110,7 +110,7 @@ fn group(group: &Group, TextFilter { error, contains }: &TextFilter) -> Markup {
     }
 }
 
-fn table(messages: &[Message], providers: &BTreeMap<u64, String>, allow_writes: bool) -> Markup {
+fn table(messages: &[Message], providers: &BTreeMap<u64, String>, allow_writes: bool) -> Html {
     html! {
         table {
             thead { tr {

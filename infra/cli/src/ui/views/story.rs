@@ -1,6 +1,6 @@
 //! The story of an entity as a timeline. A bar reaches from the writing of an event to what a function did with it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::actions::{self, Standing};
 use super::parts::{Tone, axis_end, badge, banner, conditional, millis, next_steps, percent, timestamp, trace_link};
@@ -15,7 +15,7 @@ struct Axis {
     length: f64,
 }
 
-pub(crate) fn page(trace: &Trace, scope: &Options, is_whole: bool, allow_writes: bool) -> Markup {
+pub(crate) fn page(trace: &Trace, scope: &Options, is_whole: bool, allow_writes: bool) -> Html {
     let (tone, ending) = if trace.has_problem() {
         (Tone::Bad, trace.ending())
     } else if !trace.warnings.is_empty() || !trace.further_checks.is_empty() {
@@ -63,7 +63,7 @@ pub(crate) fn page(trace: &Trace, scope: &Options, is_whole: bool, allow_writes:
     }
 }
 
-fn event(event: &Event, cause: Option<&Event>, axis: &Axis, scope: &Options, allow_writes: bool) -> Markup {
+fn event(event: &Event, cause: Option<&Event>, axis: &Axis, scope: &Options, allow_writes: bool) -> Html {
     let Timeline { event_type, aggregate, .. } = &event.timeline;
     html! {
         article.event {
@@ -88,7 +88,7 @@ fn event(event: &Event, cause: Option<&Event>, axis: &Axis, scope: &Options, all
     }
 }
 
-fn step(event: &Event, step: &Step, axis: &Axis, scope: &Options, allow_writes: bool) -> Markup {
+fn step(event: &Event, step: &Step, axis: &Axis, scope: &Options, allow_writes: bool) -> Html {
     let tone = match step.what {
         _ if step.is_stop() && step.what != What::Failed => Tone::Bad,
         What::Applied => Tone::Good,

@@ -1,6 +1,6 @@
 //! Waiting timers, and the forms that fire and cancel them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::actions;
 use super::parts::{Tone, badge, banner, empty, encoded, next_steps, timestamp, trace_link};
@@ -8,7 +8,7 @@ use crate::commands::timers::{Changed, Details, List, Shown};
 use crate::tables::timers::{USUAL_DELAY, Verb};
 use crate::wording::{count, printable};
 
-pub(crate) fn page(list: &List, entity: &str, is_whole: bool, allow_writes: bool) -> Markup {
+pub(crate) fn page(list: &List, entity: &str, is_whole: bool, allow_writes: bool) -> Html {
     html! {
         form.card.fields.filters action="timers" {
             label { "Entity" input name="entity" value=(entity) placeholder="TYPE#ID or id"; }
@@ -25,11 +25,11 @@ pub(crate) fn page(list: &List, entity: &str, is_whole: bool, allow_writes: bool
     }
 }
 
-pub(crate) fn unused() -> Markup {
+pub(crate) fn unused() -> Html {
     empty(true, "This system has no timers", "No function has the setting TIMERS_TABLE.")
 }
 
-pub(super) fn table(timers: &[Shown], allow_writes: bool) -> Markup {
+pub(super) fn table(timers: &[Shown], allow_writes: bool) -> Html {
     html! {
         section.card {
             header { h2 { "Waiting timers" } @if !allow_writes { (actions::read_only()) } }
@@ -47,7 +47,7 @@ pub(super) fn table(timers: &[Shown], allow_writes: bool) -> Markup {
     }
 }
 
-pub(crate) fn details(Details { timers }: &Details, allow_writes: bool) -> Markup {
+pub(crate) fn details(Details { timers }: &Details, allow_writes: bool) -> Html {
     html! {
         @for timer in timers {
             section.card {
@@ -71,12 +71,12 @@ pub(crate) fn details(Details { timers }: &Details, allow_writes: bool) -> Marku
     }
 }
 
-pub(crate) fn changed(changed: &Changed) -> Markup {
+pub(crate) fn changed(changed: &Changed) -> Html {
     let details = html! { p { (printable(&changed.consequence())) } p { a href="timers" { "Back to the timers" } } };
     banner(Tone::Good, if changed.action == Verb::Fire { "Due now" } else { "Cancelled" }, details)
 }
 
-fn state(timer: &Shown) -> Markup {
+fn state(timer: &Shown) -> Html {
     let tone = match timer.late_seconds {
         _ if timer.needs_person() => Tone::Bad,
         late if late > USUAL_DELAY.as_secs() => Tone::Warning,
@@ -90,7 +90,7 @@ fn address(timer: &Shown) -> String {
 }
 
 /// The form names the event and its time, so it never changes a timer that was fired or rescheduled after the page was shown.
-fn buttons(timer: &Shown, allow_writes: bool, link: Markup) -> Markup {
+fn buttons(timer: &Shown, allow_writes: bool, link: Html) -> Html {
     let subject = printable(&format!("the timer {} of {}", timer.name, timer.aggregate));
     html! {
         form.fields method="post" action="timer" {
