@@ -23,6 +23,13 @@ pub mod final_discard {
     pub use crate::quarantine::final_discard::{Answer, Call, Cause, Event, Refusal, Report, Request};
 }
 
+/// Stored names that the CLI and the test kit must recognise. This is not a stable interface.
+#[doc(hidden)]
+pub mod names {
+    pub use crate::event::extensions::RESERVED as ENVELOPE_FIELDS;
+    pub use crate::outbox::head::SORT_KEY as HEAD_KEY;
+}
+
 /// Sorts the events of one entity as a FIFO consumer does. `numbered` returns the sequence and the time of an event.
 ///
 /// The CLI orders a redrive with it. This is not a stable interface.

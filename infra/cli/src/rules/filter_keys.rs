@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use oncebox::operations::names::ENVELOPE_FIELDS;
 use serde_json::Value;
 
 use crate::aws::address::Address;
@@ -13,26 +14,6 @@ use crate::deployment::subscriptions::Subscription;
 /// The keys that have another name in the attributes, in the body, and on an event bus.
 const SYNONYMS: [[&str; 3]; 2] =
     [["event_type", "type", "detail-type"], ["aggregate_type", "aggregatetype", "detail.aggregatetype"]];
-/// The fields of an event's JSON. No extension, and therefore no message attribute, can have one of these names.
-const ENVELOPE: [&str; 17] = [
-    "specversion",
-    "id",
-    "source",
-    "type",
-    "subject",
-    "time",
-    "datacontenttype",
-    "dataschema",
-    "data",
-    "data_base64",
-    "aggregatetype",
-    "sequence",
-    "schemaversion",
-    "traceparent",
-    "correlationid",
-    "causationid",
-    "hops",
-];
 const BUS_FIELDS: [&str; 10] =
     ["version", "id", "detail-type", "source", "account", "time", "region", "resources", "detail", "replay-name"];
 
@@ -104,10 +85,10 @@ impl Scope {
     }
 
     fn can_have(self, key: &str) -> bool {
-        let is_extension = as_extension(key) == key && !ENVELOPE.contains(&key);
+        let is_extension = as_extension(key) == key && !ENVELOPE_FIELDS.contains(&key);
         match self {
             Self::Attributes => is_extension || SYNONYMS.into_iter().any(|names| self.choose(names) == key),
-            Self::Body => is_extension || ENVELOPE.contains(&key) || key.starts_with("data."),
+            Self::Body => is_extension || ENVELOPE_FIELDS.contains(&key) || key.starts_with("data."),
             Self::Bus => BUS_FIELDS.contains(&outermost(key)),
         }
     }
@@ -124,7 +105,9 @@ impl Scope {
         match self {
             Self::Bus => certain(r#"the fields of an event are below "detail", and its data is below "detail.data""#),
             Self::Body => likely(format!("for a field of the event's data, use the key {in_data:?}")),
-            Self::Attributes if ENVELOPE.contains(&outermost(key)) => certain("set the filter's scope to MessageBody"),
+            Self::Attributes if ENVELOPE_FIELDS.contains(&outermost(key)) => {
+                certain("set the filter's scope to MessageBody")
+            }
             Self::Attributes => likely(format!(
                 "use an extension such as {extension:?}, or the key {in_data:?} with the scope MessageBody"
             )),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::doctor::Doctor;
-use super::stream_filter::{HEADS_PATTERN, passes_heads, passes_inserts};
+use super::stream_filter::{heads_pattern, passes_heads, passes_inserts};
 use crate::aws::address::Address;
 use crate::deployment::facts::Table;
 use crate::deployment::queue;
@@ -263,7 +263,7 @@ impl<'a> Doctor<'a> {
                 name,
                 "it also runs for rows that were deleted after their publication",
                 "each event is paid for twice",
-                format!(r#"add a filter with the patterns {{"eventName":["INSERT"]}} and {HEADS_PATTERN}"#),
+                format!(r#"add a filter with the patterns {{"eventName":["INSERT"]}} and {}"#, heads_pattern()),
             );
         }
         // A function without routes is no relay. It can archive deleted rows, for example.
@@ -285,7 +285,7 @@ impl<'a> Doctor<'a> {
                 name,
                 "the filter of its event source mapping does not let every head through",
                 "the events of FIFO destinations wait 5 minutes for the sweeper, and can lose their order",
-                format!("add the pattern {HEADS_PATTERN}"),
+                format!("add the pattern {}", heads_pattern()),
             );
         }
     }

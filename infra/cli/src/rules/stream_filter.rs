@@ -1,12 +1,9 @@
 //! Decides whether the filter of a stream lets new rows and heads through. What only the row decides counts as a match.
 
+use oncebox::operations::names::HEAD_KEY;
 use serde_json::json;
 
 use crate::aws::pattern::{Dialect, Message};
-
-/// The pattern that lets the heads of all aggregates through.
-pub(super) const HEADS_PATTERN: &str =
-    r##"{"eventName":["INSERT","MODIFY"],"dynamodb":{"Keys":{"sk":{"S":["#head"]}}}}"##;
 
 /// The fields that the record of every new row has, with any value. It has no `OldImage` and no `userIdentity`.
 const VARYING: [&str; 10] = [
@@ -22,13 +19,18 @@ const VARYING: [&str; 10] = [
     "dynamodb.ApproximateCreationDateTime",
 ];
 
+/// Returns the pattern that lets the heads of all aggregates through.
+pub(super) fn heads_pattern() -> String {
+    r#"{"eventName":["INSERT","MODIFY"],"dynamodb":{"Keys":{"sk":{"S":["KEY"]}}}}"#.replace("KEY", HEAD_KEY)
+}
+
 /// Returns whether one of the patterns can match the record of a new row, or there is no pattern.
 pub(super) fn passes_inserts(patterns: &[String]) -> bool {
     // Lambda filters with the patterns of EventBridge.
     let insert =
         Message::new(Dialect::EventBridge, json!({"eventName": "INSERT", "eventSource": "aws:dynamodb"}), &VARYING);
     // A row can have any key, so the pattern of the heads would match too.
-    patterns.is_empty() || patterns.iter().any(|pattern| !pattern.contains("#head") && can_match(pattern, &insert))
+    patterns.is_empty() || patterns.iter().any(|pattern| !pattern.contains(HEAD_KEY) && can_match(pattern, &insert))
 }
 
 /// Returns whether the patterns can match the first and every later record of a head, which lacks the attributes of a row.
@@ -39,7 +41,7 @@ pub(super) fn passes_heads(patterns: &[String]) -> bool {
     let varying = VARYING.into_iter().filter(|path| !is_known(path)).chain(["dynamodb.Keys.pk"]);
     let varying = Vec::from_iter(varying.chain(attributes.iter().map(String::as_str)));
     ["INSERT", "MODIFY"].into_iter().all(|name| {
-        let key = json!({"sk": {"S": "#head"}});
+        let key = json!({"sk": {"S": HEAD_KEY}});
         let record =
             json!({"eventName": name, "eventSource": "aws:dynamodb", "dynamodb": {"Keys": key, "NewImage": key}});
         let head = Message::new(Dialect::EventBridge, record, &varying);

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use oncebox::event::Envelope;
 use oncebox::operations::StoredEvent;
+use oncebox::operations::names::HEAD_KEY;
 use oncebox::quarantine::QuarantinedMessage;
 
 use super::failure::fail;
@@ -72,7 +73,7 @@ impl Topic {
         self.streamed += records.len();
         // This stream has the order of the commits, so it needs no heads.
         let is_head =
-            |record: &StreamRecord| record.keys.get("sk").is_some_and(|sk| sk.as_s().is_ok_and(|sk| sk == "#head"));
+            |record: &StreamRecord| record.keys.get("sk").is_some_and(|sk| sk.as_s().is_ok_and(|sk| sk == HEAD_KEY));
         for row in records.into_iter().filter(|record| record.change == Change::Insert && !is_head(record)) {
             let stored = row.new_image.as_ref().and_then(StoredEvent::read);
             let Some((event, body)) = stored.and_then(|row| Some((Envelope::parse(&row.body).ok()?, row.body))) else {

@@ -29,7 +29,7 @@ pub(crate) const TIMER_SET_AT: &str = "timersetat";
 /// The extension that names the row of the timer which has fired the event.
 pub(crate) const FIRED_TIMER: &str = "firedtimer";
 /// What CloudEvents and oncebox define.
-const RESERVED: [&str; 17] = [
+pub const RESERVED: [&str; 17] = [
     "specversion",
     "id",
     "source",

@@ -23,7 +23,7 @@ use crate::store::attributes::{Attributes, number, string, strings};
 use crate::store::{Address, ItemId};
 
 /// The sort key of a head. The filter of the relay's stream mapping names it.
-const SORT_KEY: &str = "#head";
+pub const SORT_KEY: &str = "#head";
 /// The attribute that lists the rows, as JSON.
 const ROWS: &str = "rows";
 /// After this time, the table's TTL can remove a head.

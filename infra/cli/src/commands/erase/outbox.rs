@@ -2,6 +2,7 @@
 
 use aws_sdk_dynamodb::types::{AttributeValue, Delete, TransactWriteItem};
 use oncebox::operations::StoredEvent;
+use oncebox::operations::names::HEAD_KEY;
 
 use super::{Eraser, Payload, Plan, Write};
 use crate::failure::Failure;
@@ -23,7 +24,7 @@ impl Eraser<'_> {
             let payload = Payload { place: "outbox".to_owned(), id, event_type, ..Payload::default() };
             if is_published(&row) {
                 // The key of a head has the entity's id too.
-                let note = if sk == "#head" {
+                let note = if sk == HEAD_KEY {
                     "no event, only the order of the last commit"
                 } else {
                     "published; cannot be replayed any more"
