@@ -144,7 +144,7 @@ pub(crate) async fn request_with<R: DeserializeOwned, T>(
                     text!("the function {name} crashed in the dry run ({error_type}); read the log {log_group}")
                 }
                 None => text!(
-                    "the function {name} did not answer the dry run {error_type}; other languages and older versions never do"
+                    "the function {name} did not answer the dry run {error_type}; functions in other languages never do"
                 ),
             }))
         }

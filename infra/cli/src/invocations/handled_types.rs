@@ -17,14 +17,13 @@ pub(crate) struct Handlers {
     pub(crate) types: Vec<String>,
     /// The types that it acknowledges by name.
     pub(crate) ignored: Vec<String>,
-    /// Whether it is known to retry the remaining types. Version 0.2.0 does not say.
-    #[serde(default)]
+    /// Whether it retries the remaining types.
     pub(crate) retries_others: bool,
     /// With a decoder, it also reads the messages of other systems, and can give them types of its own.
     pub(crate) has_decoders: bool,
 }
 
-/// Asks the consumers that have a filter, or share a topic with another queue. Those in other languages and of earlier releases cannot answer.
+/// Asks the consumers that have a filter, or share a topic with another queue. Those in other languages cannot answer.
 pub(crate) async fn read<'a>(
     aws: &Aws,
     system: &'a System,
@@ -63,7 +62,7 @@ pub(crate) async fn list(
     consumer: &Function,
 ) -> Result<Option<Handlers>, Failure> {
     let request = json!({"Records": [], "list_handlers": true});
-    // Earlier releases and other programs answer as they do to an empty batch.
+    // Other programs answer as they do to an empty batch.
     let read = |answer: Value| {
         let has_failed = ["errorType", "errorMessage"].iter().any(|field| answer.get(field).is_some());
         (!has_failed).then(|| serde_json::from_value(answer).ok())

@@ -25,15 +25,12 @@ pub(crate) struct Case {
     pub(crate) id: String,
     pub(crate) owner: String,
     pub(crate) reason: String,
-    /// Stays the same after an edit. Lists of earlier versions lack it.
-    #[serde(default)]
+    /// Stays the same after an edit.
     pub(crate) first_failed_at: i64,
     /// Changes each time the message fails.
     pub(crate) last_failed_at: i64,
     /// Whether the order of the messages counts.
     pub(crate) is_fifo: bool,
-    /// Lists of earlier versions lack it.
-    #[serde(default)]
     pub(crate) has_several_events: bool,
 }
 

@@ -349,7 +349,7 @@ async fn a_typo_in_a_rule_is_named_although_no_route_has_a_filter() {
             "DescribeRule" => json!({"Name": "orders", "State": "ENABLED", "EventPattern": pattern.to_string()}),
             "ListTargetsByRule" => json!({"Targets": [{"Id": "c0", "Arn": "arn:aws:sqs:us-east-1:1:c0"}]}),
             _ if call.input["list_handlers"] == true => {
-                json!({"handlers": ["OrderCreated"], "ignored": [], "has_decoders": false})
+                json!({"handlers": ["OrderCreated"], "ignored": [], "retries_others": false, "has_decoders": false})
             }
             _ => return,
         };

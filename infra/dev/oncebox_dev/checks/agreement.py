@@ -118,7 +118,7 @@ def compare(consumer: Receiver, consumers: Sequence[Receiver] = ()) -> Iterator[
     for name in sorted(listed - known):
         yield f"subscribes to {name}, but has no handler for this type, only for {', '.join(sorted(handlers))}"
 
-    others = consumers if consumer.answer.get("retries_others") else ()  # version 0.2.0 does not say
+    others = consumers if consumer.answer.get("retries_others") else ()
     if retried := sorted({name for each in others for name in each.handlers - known - listed if consumer.gets_from(each, name)}):
         remedy = f"add .ignore({json.dumps(retried, ensure_ascii=False)}) to its wiring function, or handlers"
         yield f"neither handles nor ignores types that another consumer handles, so it would retry them; {remedy}"

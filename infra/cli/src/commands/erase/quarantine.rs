@@ -205,7 +205,7 @@ impl Eraser<'_> {
         let (aws, Removal { table, entry, rest, .. }) = (self.aws, removal);
         let deadline = || Deadline::after(aws.database.now(), TIMEOUT);
         let calls = self.calls(removal).await?;
-        // `trace` knows these two names, also that of earlier versions.
+        // `trace` takes a record with any other name for a redrive.
         audit::record_repair(aws, table, entry, user, if rest.is_some() { "edit" } else { "discard" }).await?;
         // The calls end first. If the command stops in between, the message still leads to them.
         for (calls, call) in calls {

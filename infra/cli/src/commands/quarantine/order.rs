@@ -131,7 +131,7 @@ mod tests {
     fn order(events: &[(&str, &str, Option<u64>, Option<i64>)]) -> String {
         let placed = events.iter().enumerate().rev().map(|(failure, &(id, entity, sequence, second))| {
             let case = json!({"table": "", "pk": "", "sk": "", "id": id, "owner": "", "reason": "",
-                "first_failed_at": failure, "last_failed_at": 100 - failure, "is_fifo": true});
+                "first_failed_at": failure, "last_failed_at": 100 - failure, "is_fifo": true, "has_several_events": false});
             let time = second.map(|second| Timestamp::from_second(second).unwrap());
             let place = Place { group: "g".into(), entity: ["", "Order", entity].map(String::from), sequence, time };
             (serde_json::from_value(case).unwrap(), (!entity.is_empty()).then_some(place))

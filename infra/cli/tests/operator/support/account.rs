@@ -316,7 +316,7 @@ impl Account {
                 }
                 None if call.input["find_lost"].is_array() => json!({"Ok": []}),
                 None if self.handlers.contains_key(name) => {
-                    json!({"handlers": self.handlers[name], "ignored": [], "has_decoders": false})
+                    json!({"handlers": self.handlers[name], "ignored": [], "retries_others": false, "has_decoders": false})
                 }
                 None => json!({"batchItemFailures": []}),
             },

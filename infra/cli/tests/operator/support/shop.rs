@@ -152,7 +152,7 @@ impl Shop {
         }
 
         if request["list_handlers"] == true {
-            return json!({"handlers": ["OrderPlaced"], "ignored": [], "has_decoders": false});
+            return json!({"handlers": ["OrderPlaced"], "ignored": [], "retries_others": false, "has_decoders": false});
         }
 
         let is_redo = request["redo"].is_array();
