@@ -58,6 +58,12 @@ impl Gaps {
         self.lock().insert(gap.into(), Gap { weight, command: Some(command) });
     }
 
+    /// Takes over the gaps of a part of the answer.
+    pub(crate) fn append(&self, part: &Self) {
+        let mut gaps = std::mem::take(&mut *part.lock());
+        self.lock().append(&mut gaps);
+    }
+
     /// Returns the commands that read what caps have left out.
     pub(crate) fn commands(&self) -> Vec<Command> {
         self.lock().values().filter_map(|gap| gap.command.clone()).collect()

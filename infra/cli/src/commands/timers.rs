@@ -7,6 +7,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use jiff::Timestamp;
 use oncebox::operations::Timer;
+use oncebox::telemetry::redacted_message;
 use serde::Serialize;
 
 use super::operator::{Operator, Writing};
@@ -16,10 +17,10 @@ use crate::aws::gaps::Weight;
 use crate::deployment::system::{Setting, System};
 use crate::failure::Failure;
 use crate::shell::{Options, Suggest, quoted};
-use crate::tables::audit;
+use crate::tables::audit::{self, ActionError, FOR_THE_EVENT, Record};
 use crate::tables::entity::{Entity, split};
 use crate::tables::entity_types::note_mistyped;
-use crate::tables::timers::{self, CHANGED, MAX_DELAY, USUAL_DELAY, Verb, Waiting};
+use crate::tables::timers::{self, CHANGED, ChangeError, MAX_DELAY, USUAL_DELAY, Verb, Waiting};
 use crate::text::{Text, text};
 use crate::wording;
 
@@ -67,6 +68,9 @@ pub(crate) struct List {
     /// The soonest first.
     pub(crate) timers: Vec<Shown>,
     pub(crate) has_more: bool,
+    /// Whether it has only the timers of one entity.
+    #[serde(skip)]
+    pub(crate) is_filtered: bool,
     #[serde(flatten, serialize_with = "crate::text::next_and_captions")]
     pub(crate) next: Vec<Text>,
 }
@@ -96,7 +100,8 @@ pub(crate) async fn list(aws: &Aws, system: &System, entity: Option<&Entity>, li
         note_mistyped(aws, system, entity).await;
     }
     let timers: Vec<Shown> = found.iter().take(limit).map(|one| Shown::new(&one.timer, aws.database.now())).collect();
-    Ok(List { has_more: found.len() > limit, next: advice(&timers, &system.scope), timers })
+    let next = advice(&timers, &system.scope);
+    Ok(List { timers, has_more: found.len() > limit, is_filtered: entity.is_some(), next })
 }
 
 pub(crate) async fn show(aws: &Aws, system: &System, target: &Target, with_body: bool) -> Result<Details, Failure> {
@@ -139,12 +144,39 @@ pub(crate) async fn change(
     };
     let proceeds = writing.proceed(operator, &question)?;
     if proceeds {
-        record(aws, system, action, &waiting.timer).await?;
-        waiting.change(aws, verb).await?;
+        let record = record(aws, system, action, &waiting.timer).await?;
+        let changed = waiting.change(aws, verb).await;
+        if let Some(mut record) = record {
+            record.note(aws, changed.as_ref().err()).await;
+        }
+        changed.map_err(|error| not_changed(system, waiting, verb, error))?;
     }
     // No claim succeeds after the cancel.
     let is_claimed = aws.gaps.note(waiting.is_claimed(aws).await).unwrap_or_default();
     Ok(Changed { action: verb, is_dry_run: !proceeds, is_claimed, timer })
+}
+
+/// Returns why a timer was not fired or cancelled, or that this is not known.
+pub(crate) fn not_changed(
+    system: &System,
+    Waiting { table, timer }: &Waiting,
+    verb: Verb,
+    error: ChangeError,
+) -> Failure {
+    let (action, permission) = match verb {
+        Verb::Fire => ("fire", "UpdateItem"),
+        Verb::Cancel => ("cancel", "DeleteItem"),
+    };
+    match error {
+        ChangeError::Changed => Failure::Usage(CHANGED.into()),
+        ChangeError::Write(error) if error.has_changed_nothing() => {
+            Failure::of(format!("{action} the timer in {table}, which needs dynamodb:{permission}"))(error)
+        }
+        ChangeError::Write(error) => Failure::Failed(
+            text!("AWS did not confirm the request to {action} the timer: {}; see: ", redacted_message(&error))
+                + Suggest::Trace.of(&timer.aggregate, &system.scope),
+        ),
+    }
 }
 
 /// Returns what to do about the timers that need a person.
@@ -169,13 +201,14 @@ fn check_has_timers(system: &System) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn record(aws: &Aws, system: &System, action: &str, timer: &Timer) -> Result<(), Failure> {
-    let action = format!("timers {action} {}", arguments(timer));
+/// The record names the timer's event, because a cancel leaves no row from which a story could learn it.
+async fn record(aws: &Aws, system: &System, action: &str, timer: &Timer) -> Result<Option<Record>, Failure> {
+    let action = format!("timers {action} {}{FOR_THE_EVENT}{}", arguments(timer), timer.event_id);
     audit::record_for_entity(aws, system, split(&timer.aggregate).1, &aws.user().await?, &action).await
 }
 
 /// Returns the arguments that name exactly this timer.
-fn arguments(timer: &Timer) -> String {
+pub(crate) fn arguments(timer: &Timer) -> String {
     let [aggregate, name, event_type] = [&timer.aggregate, &timer.name, &timer.event_type].map(|text| quoted(text));
     if [&aggregate, &name, &event_type].iter().any(|text| text.trim_start_matches('\'').starts_with('-')) {
         format!("--type={event_type} -- {aggregate} {name}")
@@ -256,7 +289,10 @@ impl Changed {
         let Shown { name, aggregate, event_type, .. } = &self.timer;
         match self.action {
             Verb::Fire => {
-                format!("The timer {name} of {aggregate} is due now. {event_type} is published within a minute.")
+                format!(
+                    "The timer {name} of {aggregate} is due now. {event_type} is published within a minute, unless a commit \
+                 cancels the timer or sets it again first."
+                )
             }
             Verb::Cancel if self.is_claimed => format!(
                 "The timer {name} of {aggregate} is not set again. A consumer had claimed its event, so {event_type} takes effect."

@@ -7,7 +7,7 @@
 //! The CLI records each action of an operator in a row with the attributes `at`, `user` and `action`. The subject of a
 //! decision in a restore is `restore#{consumer}`. The row of a repair also has the message's `error` and `failed_at`. A
 //! failed repair gets `refused_at` if it has changed nothing, and histories leave it out. Otherwise it gets
-//! `unconfirmed_at`.
+//! `unconfirmed_at`. So does a failed change of a timer, whose `action` can end with [`FOR_THE_EVENT`] and an event's id.
 //!
 //! `audit#spans#{function}` records a function's restores. Its `action` is `begun`, `finished` or `abandoned`, a space,
 //! and a value of `RESTORE_SPAN`.
@@ -32,6 +32,8 @@ pub(crate) const REDRIVE: &str = "redrive";
 const REFUSED_AT: &str = "refused_at";
 /// The attribute of a record whose action has failed, but can have taken effect.
 const UNCONFIRMED_AT: &str = "unconfirmed_at";
+/// Stands between a command that has changed a timer and the id of that timer's event.
+pub(crate) const FOR_THE_EVENT: &str = " for the event ";
 /// How long after its record an edit can be stored.
 const EDIT_MILLIS: i64 = 60_000;
 
@@ -135,9 +137,9 @@ pub(crate) async fn record_for_entity(
     id: &str,
     user: &str,
     action: &str,
-) -> Result<(), Failure> {
-    let Some(table) = system.values(Setting::QuarantineTable).pop_first() else { return Ok(()) };
-    record(aws, table, &format!("entity#{id}"), user, action).await
+) -> Result<Option<Record>, Failure> {
+    let Some(table) = system.values(Setting::QuarantineTable).pop_first() else { return Ok(None) };
+    write(aws, table, &format!("entity#{id}"), user, action, Item::new()).await.map(Some).map_err(nothing_done)
 }
 
 /// Records an action that changes or removes a message, together with the message's error.

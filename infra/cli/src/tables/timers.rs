@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use oncebox::dynamodb::StoreError;
+use oncebox::dynamodb::{StoreError, WriteError};
 use oncebox::operations::{Timer, Timers};
 use oncebox::time::Deadline;
 use serde::{Deserialize, Serialize};
 
+use super::audit::ActionError;
 use super::entity::{Entity, text};
 use crate::aws::{Aws, REQUEST_TIMEOUT};
 use crate::deployment::system::{Setting, System};
@@ -32,6 +33,23 @@ pub(crate) enum Verb {
 pub(crate) struct Waiting {
     pub(crate) table: String,
     pub(crate) timer: Timer,
+}
+
+/// Why a timer was not fired or cancelled.
+#[derive(Debug)]
+pub(crate) enum ChangeError {
+    /// It has changed since it was read.
+    Changed,
+    Write(WriteError),
+}
+
+impl ActionError for ChangeError {
+    fn has_changed_nothing(&self) -> bool {
+        match self {
+            Self::Changed => true,
+            Self::Write(error) => error.has_changed_nothing(),
+        }
+    }
 }
 
 /// Returns the next timers of the system, the soonest first. A table that cannot be read is a gap.
@@ -118,14 +136,13 @@ impl Waiting {
     }
 
     /// Makes the timer due now, or cancels it, unless it has changed since it was read.
-    pub(crate) async fn change(&self, aws: &Aws, verb: Verb) -> Result<(), Failure> {
+    pub(crate) async fn change(&self, aws: &Aws, verb: Verb) -> Result<(), ChangeError> {
         let timers = Timers::new(aws.database.clone(), self.table.as_str());
         let deadline = Deadline::after(aws.database.now(), REQUEST_TIMEOUT);
-        let (result, permission) = match verb {
-            Verb::Fire => (timers.fire_now(&self.timer, deadline).await, "UpdateItem"),
-            Verb::Cancel => (timers.cancel(&self.timer, deadline).await, "DeleteItem"),
+        let result = match verb {
+            Verb::Fire => timers.fire_now(&self.timer, deadline).await,
+            Verb::Cancel => timers.cancel(&self.timer, deadline).await,
         };
-        let action = format!("change the timer in {}, which needs dynamodb:{permission}", self.table);
-        if result.map_err(Failure::of(action))? { Ok(()) } else { Err(Failure::Usage(CHANGED.into())) }
+        if result.map_err(ChangeError::Write)? { Ok(()) } else { Err(ChangeError::Changed) }
     }
 }

@@ -17,7 +17,7 @@ impl Print for List {
         if self.has_more {
             screen.line("… and more (--limit)");
         } else if self.timers.is_empty() {
-            screen.all_clear("No timer is waiting.");
+            screen.all_clear(if self.is_filtered { "No timer matches." } else { "No timer is waiting." });
         }
         screen.next(self.next.clone());
     }

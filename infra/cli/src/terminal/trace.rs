@@ -1,7 +1,7 @@
 //! Prints a story as a tree, in which an event hangs below the consumer that emitted it.
 
 use super::screen::{Print, Screen};
-use crate::commands::trace::story::{Event, Step, Timeline, Trace, What};
+use crate::commands::trace::story::{Event, Request, Step, Timeline, Trace, What};
 use crate::text::{Text, text};
 use crate::wording;
 
@@ -15,8 +15,10 @@ impl Print for Trace {
             screen.line("");
         }
         super::timers::table(&self.timers, screen);
-        let actions = self.actions.iter().map(|one| [wording::time(one.at), one.user.clone(), one.name.clone()]);
-        screen.table(["REQUESTED (UTC)", "BY", "COMMAND"], actions);
+        let actions = self.actions.iter().map(|one @ Request { action, .. }| {
+            [wording::time(action.at), action.user.clone(), action.name.clone(), one.result()]
+        });
+        screen.table(["REQUESTED (UTC)", "BY", "COMMAND", "RESULT"], actions);
         let ending = self.ending() + ".";
         if self.has_problem() || !self.warnings.is_empty() || !self.further_checks.is_empty() {
             screen.line(ending);

@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use super::operator::{Operator, Writing};
 use super::report::Report;
+use super::timers::not_changed;
 use crate::aws::Aws;
 use crate::deployment::system::{CONCURRENT_REQUESTS, Setting, System};
 use crate::failure::Failure;
@@ -192,7 +193,10 @@ impl Eraser<'_> {
 
     async fn write(self, write: &Write, user: &str) -> Result<(), Failure> {
         match write {
-            Write::Timer(waiting) => waiting.change(self.aws, Verb::Cancel).await,
+            Write::Timer(waiting) => {
+                let cancelled = waiting.change(self.aws, Verb::Cancel).await;
+                cancelled.map_err(|error| not_changed(self.system, waiting, Verb::Cancel, error))
+            }
             Write::Row(row) => self.delete_row(row).await,
             Write::Message(removal) => self.remove_message(removal, user).await,
         }

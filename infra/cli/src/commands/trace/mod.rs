@@ -40,7 +40,7 @@ use crate::progress;
 use crate::rules::{self, Warning};
 use crate::shell::{Suggest, quoted};
 use crate::tables::existing_keys::Partitions;
-use crate::tables::outbox::Search;
+use crate::tables::outbox::{Row, Search};
 use crate::text::{Text, text};
 use crate::wording::count;
 
@@ -122,7 +122,7 @@ impl Tracer<'_> {
             None => {
                 let (leads, types) =
                     search::find(self.aws, self.system, &self.connections.publishing, text, rows).await;
-                let mut trace = self.entity(text, leads).await;
+                let mut trace = self.entity(text, leads, &outbox.rows).await;
                 trace.quarantined_types = types;
                 trace
             }
@@ -217,7 +217,7 @@ impl Tracer<'_> {
         events.into_iter().flatten().collect()
     }
 
-    async fn entity(&self, text: &str, mut leads: Vec<Lead>) -> Trace {
+    async fn entity(&self, text: &str, mut leads: Vec<Lead>, kept: &[Row]) -> Trace {
         let system = self.system;
         // A webhook has no row, and that of another cause can be gone, but the inboxes know these events.
         let mut causes: BTreeSet<String> = leads.iter().filter_map(|lead| lead.caused_by.clone()).collect();
@@ -230,7 +230,7 @@ impl Tracer<'_> {
                  {KEEP_EVENTS}."
             ));
         }
-        timers::add(self.aws, system, text, &mut trace).await;
+        timers::add(self.aws, system, text, kept, &mut trace).await;
         trace
     }
 

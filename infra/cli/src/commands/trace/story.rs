@@ -30,8 +30,8 @@ pub(crate) struct Trace {
     pub(crate) story: Vec<Event>,
     /// The timers of an entity that still wait, the soonest first.
     pub(crate) timers: Vec<Shown>,
-    /// What people did to the timers and the payload of an entity. An action can have failed after it was recorded.
-    pub(crate) actions: Vec<Action>,
+    /// What people did to the timers and the payload of an entity.
+    pub(crate) actions: Vec<Request>,
     /// If no row has the searched `TYPE#ID`: the entities of other types that have its id.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) same_id: Vec<String>,
@@ -66,6 +66,26 @@ pub(crate) struct Trace {
     pub(super) has_cut_off_consumer: bool,
     #[serde(skip)]
     pub(crate) searched: String,
+}
+
+/// What a person did to an entity.
+#[derive(Debug, Serialize)]
+pub(crate) struct Request {
+    #[serde(flatten)]
+    pub(crate) action: Action,
+    /// What has become of the timer that the command has named, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) timer: Option<TimerState>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum TimerState {
+    Waiting,
+    Fired,
+    /// Like the next one, this has happened before a consumer claimed the event.
+    Cancelled,
+    SetAgain,
 }
 
 #[derive(Debug, Clone, Default, Serialize)]
@@ -164,6 +184,20 @@ struct Listed {
     event_type: String,
     state: String,
     is_problem: bool,
+}
+
+impl Request {
+    /// Says what has come of it, or nothing if that is not known.
+    pub(crate) fn result(&self) -> String {
+        let timer = self.timer.map(|state| match state {
+            TimerState::Waiting => "The timer is still waiting.",
+            TimerState::Fired => "The timer has fired.",
+            TimerState::Cancelled => "The timer was cancelled before any consumer had acted on its event.",
+            TimerState::SetAgain => "The timer was set again before any consumer had acted on its event.",
+        });
+        let doubt = self.action.is_unconfirmed.then_some("AWS did not confirm this request.");
+        Vec::from_iter(doubt.into_iter().chain(timer)).join(" ")
+    }
 }
 
 impl What {
@@ -380,8 +414,12 @@ impl Trace {
             Some(late) if !self.steps().any(Step::is_stop) => {
                 format!("{events}, and the timer {} does not fire", late.name)
             }
-            _ if self.timers.is_empty() => self.ending_of_events(),
-            _ => format!("{}; {timers} waiting", self.ending_of_events()),
+            _ => {
+                let waiting = (!self.timers.is_empty()).then(|| format!("{timers} waiting"));
+                let is_cancelled = self.actions.iter().any(|one| one.timer == Some(TimerState::Cancelled));
+                let cancelled = is_cancelled.then(|| "a timer was cancelled".to_owned());
+                Vec::from_iter([self.ending_of_events()].into_iter().chain(waiting).chain(cancelled)).join("; ")
+            }
         }
     }
 

@@ -4,7 +4,7 @@ use maud::{Html, html};
 
 use super::actions::{self, Standing};
 use super::parts::{Tone, axis_end, badge, banner, conditional, millis, next_steps, percent, timestamp, trace_link};
-use crate::commands::trace::story::{Event, Step, Timeline, Trace, What};
+use crate::commands::trace::story::{Event, Request, Step, Timeline, Trace, What};
 use crate::shell::Options;
 use crate::text::text;
 use crate::wording::{self, printable};
@@ -55,8 +55,12 @@ pub(crate) fn page(trace: &Trace, scope: &Options, is_whole: bool, allow_writes:
         @if !trace.actions.is_empty() {
             section.card {
                 h2 { "Requested by people" }
-                @for one in &trace.actions {
-                    p { (timestamp(one.at)) " UTC: " code { (printable(&one.name)) } " by " (printable(&one.user)) }
+                @for one @ Request { action, .. } in &trace.actions {
+                    div {
+                        p { (timestamp(action.at)) " UTC: " code { (printable(&action.name)) } " by " (printable(&action.user)) }
+                        @let result = one.result();
+                        @if !result.is_empty() { p { strong { (result) } } }
+                    }
                 }
             }
         }

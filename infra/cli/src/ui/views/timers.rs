@@ -15,7 +15,9 @@ pub(crate) fn page(list: &List, entity: &str, is_whole: bool, allow_writes: bool
             button { "Filter" }
             @if !entity.is_empty() { a.button href="timers" { "Clear" } }
         }
-        @if list.timers.is_empty() {
+        @if list.timers.is_empty() && list.is_filtered {
+            (empty(is_whole, "No timer matches", "Only a whole id is found. Clear the filter to see all waiting timers."))
+        } @else if list.timers.is_empty() {
             (empty(is_whole, "No timer is waiting", "A timer is here from its commit until it fires or is cancelled."))
         } @else {
             (table(&list.timers, allow_writes))
@@ -72,7 +74,11 @@ pub(crate) fn details(Details { timers }: &Details, allow_writes: bool) -> Html 
 }
 
 pub(crate) fn changed(changed: &Changed) -> Html {
-    let details = html! { p { (printable(&changed.consequence())) } p { a href="timers" { "Back to the timers" } } };
+    let details = html! {
+        p { (printable(&changed.consequence())) }
+        p { "See the story of " (trace_link(&changed.timer.aggregate)) }
+        p { a href="timers" { "Back to the timers" } }
+    };
     banner(Tone::Good, if changed.action == Verb::Fire { "Due now" } else { "Cancelled" }, details)
 }
 
