@@ -92,9 +92,9 @@ impl ActionError for PendingCallError {
 }
 
 impl ActionError for RedriveError {
-    /// A message that was not accepted can have arrived after a timeout, or at some of its destinations.
+    /// A message that was not accepted can have arrived at some of its destinations.
     fn has_changed_nothing(&self) -> bool {
-        !matches!(self, Self::NotAccepted(_) | Self::Quarantine(_))
+        !matches!(self, Self::NotAccepted(_) | Self::Unconfirmed(_) | Self::Quarantine(_))
     }
 }
 

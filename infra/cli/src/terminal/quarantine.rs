@@ -84,8 +84,8 @@ impl Print for Done {
                 screen.line("Interrupted. Run the same command again to continue.");
             }
         }
-        for (error, messages) in &self.failed {
-            screen.line(format!("failed: {}", count(*messages, "message")));
+        for (caption, error) in self.errors() {
+            screen.line(caption);
             screen.line(text!("  ") + error);
         }
         screen.conditional(&self.conditional);

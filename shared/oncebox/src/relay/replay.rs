@@ -143,9 +143,12 @@ pub enum RedriveError {
     /// A stored destination is invalid.
     #[error("a destination of the message is invalid")]
     Destination(#[from] InvalidRoutes),
-    /// Not every destination accepted the message.
+    /// A destination has rejected the message.
     #[error("the message was not accepted: {0}")]
     NotAccepted(String),
+    /// Not every destination has confirmed the message, so it may have arrived.
+    #[error("it is not known whether the message has arrived: {0}")]
+    Unconfirmed(String),
     /// The quarantine table could not be read or written, but the message may have been sent.
     #[error("the quarantine table could not be read or written")]
     Quarantine(#[from] QuarantineError),
@@ -301,17 +304,16 @@ impl Replay {
         let mut publications = [Publication::new(&row, &destinations)];
         sender.publish(&mut publications, deadline.minus(MARGIN), &Health::default()).await;
         let [publication] = publications;
-        match publication.outcome() {
-            Outcome::Published => Ok(quarantine.remove_redriven(entry, deadline).await?),
-            Outcome::Rejected(reason) | Outcome::Unfinished(reason) => {
-                if publication.has_progress() {
-                    let (destinations, detail) = (publication.not_accepted(), reason.clone());
-                    let remaining = QuarantinedMessage { destinations, detail, ..message.clone() };
-                    quarantine.add(&remaining, deadline).await?;
-                }
-                Err(RedriveError::NotAccepted(reason))
-            }
+        let (detail, error) = match publication.outcome() {
+            Outcome::Published => return Ok(quarantine.remove_redriven(entry, deadline).await?),
+            Outcome::Rejected(reason) => (reason.clone(), RedriveError::NotAccepted(reason)),
+            Outcome::Unfinished(reason) => (reason.clone(), RedriveError::Unconfirmed(reason)),
+        };
+        if publication.has_progress() {
+            let remaining = QuarantinedMessage { destinations: publication.not_accepted(), detail, ..message.clone() };
+            quarantine.add(&remaining, deadline).await?;
         }
+        Err(error)
     }
 
     /// Checks the age of a message as a redrive does, so that the CLI records no redrive that will be refused.

@@ -28,6 +28,9 @@ pub(crate) struct Done {
     pub(crate) skipped: usize,
     /// Errors, and how many messages had them.
     pub(crate) failed: BTreeMap<Text, usize>,
+    /// Those of the errors after which the action can have taken effect.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) not_known: BTreeSet<Text>,
     /// Edited messages whose new body looks like broken JSON.
     pub(crate) broken_json: usize,
     /// The line and the column of the mistake, if one message was edited.
@@ -82,6 +85,8 @@ pub(super) enum Outcome {
     Skipped,
     Refused(Refusal),
     Failed(Text),
+    /// AWS has not confirmed the action.
+    NotKnown(Text),
 }
 
 impl<E: Into<Text>> From<Result<(), E>> for Outcome {
@@ -113,7 +118,17 @@ impl Done {
     }
 
     pub(crate) fn headline(&self) -> String {
-        format!("{}: {} of {}", self.action, self.done, count(self.selected, "message"))
+        let not_known: usize = self.not_known.iter().filter_map(|error| self.failed.get(error)).sum();
+        let doubt = if not_known > 0 { format!(", {not_known} not known") } else { String::new() };
+        format!("{}: {} of {}{doubt}", self.action, self.done, count(self.selected, "message"))
+    }
+
+    /// Returns each error, after a caption such as "failed: 2 messages".
+    pub(crate) fn errors(&self) -> impl Iterator<Item = (String, &Text)> {
+        self.failed.iter().map(|(error, messages)| {
+            let result = if self.not_known.contains(error) { "not known" } else { "failed" };
+            (format!("{result}: {}", count(*messages, "message")), error)
+        })
     }
 
     /// Returns what else has happened, apart from failures, and what follows.
@@ -151,6 +166,10 @@ impl Done {
             Outcome::Refused(Refusal { cause, lifted_by }) => {
                 self.conditional.extend(lifted_by);
                 self.add(Outcome::Failed(cause));
+            }
+            Outcome::NotKnown(error) => {
+                self.add(Outcome::Failed(error.clone()));
+                self.not_known.extend(self.failed.contains_key(&error).then_some(error));
             }
             Outcome::Failed(error) => {
                 let is_full = self.failed.len() >= MAX_ERRORS && !self.failed.contains_key(&error);

@@ -28,6 +28,8 @@ pub(super) const CHANGED: &str = "the message failed again or was edited after i
 const FAILED_AGAIN: &str =
     "the message was sent, but failed again at once, and is back in quarantine; look at its new error";
 
+const MAY_BE_APPLIED: &str = "it stays in quarantine, and its trace shows whether its event was applied";
+
 /// What both kinds of discard say before their question.
 pub(crate) const NO_HANDLER_RUNS: &str = "A discard emits no event, and schedules or cancels no timer. If the handler does any of \
                                           that, fix the cause and redrive instead.";
@@ -114,6 +116,9 @@ pub(super) async fn redrive(
         // A colleague was faster.
         Err(RedriveError::NotFound) => Ok(Outcome::Skipped),
         Err(RedriveError::Changed) => Ok(Outcome::Failed(CHANGED.into())),
+        Err(error @ RedriveError::Unconfirmed(_)) => {
+            Ok(Outcome::NotKnown(text!("{}; {MAY_BE_APPLIED}", redacted_message(&error))))
+        }
         Err(error) => Err(Failure::Failed(redacted_message(&error).into())),
     }
 }

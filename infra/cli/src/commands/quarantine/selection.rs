@@ -105,6 +105,7 @@ pub(crate) async fn for_each(
                 let one = run(Case { id, ..case }).await?;
                 done.broken_json += one.broken_json;
                 done.conditional.extend(one.conditional);
+                done.not_known.extend(one.not_known);
                 one.failed.into_keys().next().map_or(Outcome::Done, Outcome::Failed)
             } else {
                 Outcome::Failed(CHANGED.into())

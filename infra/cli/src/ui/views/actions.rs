@@ -246,7 +246,7 @@ fn warnings(label: &str, warnings: &Warnings) -> Html {
 /// Shows the result of a repair. `events` are those of its first messages.
 pub(crate) fn done(done: &Done, events: &[String]) -> Html {
     let details = html! {
-        @for (error, messages) in &done.failed { p { "failed: " (count(*messages, "message")) ": " (printable(error)) } }
+        @for (caption, error) in done.errors() { p { (caption) ": " (printable(error)) } }
         (warnings("Warning for ", &done.warnings))
         (conditional(&done.conditional))
         @for remark in done.remarks() { p { (printable(&remark)) } }
