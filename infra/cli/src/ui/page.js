@@ -114,6 +114,8 @@ addEventListener("submit", (event) => {
   if (performance.now() - sentAt < DOUBLE_CLICK_MS) return event.preventDefault();
 
   let question = event.submitter?.dataset.confirm;
+  const { status } = event.target.elements;
+  if (status) question = question?.replaceAll("{status}", status.value);
   if (event.target === selection) question = question?.replace(/\{(\w+)\}/g, (_, name) => SELECTED[name]());
   const consumer = event.target.querySelector("select[name=consumer]");
   if (consumer) question = question?.replace("{selected}", () => consumer.value);

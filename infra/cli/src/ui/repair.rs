@@ -19,14 +19,14 @@ use crate::commands::quarantine::done::Done;
 use crate::commands::quarantine::edit::{self, Edit};
 use crate::commands::quarantine::filter::TextFilter;
 use crate::commands::quarantine::list::Message;
-use crate::commands::quarantine::resolve::{self, OpenCall, Resolve};
+use crate::commands::quarantine::resolve::{self, OpenCall, Resolve, StoredResponse};
 use crate::commands::quarantine::show::Detail;
 use crate::commands::quarantine::targets::Targets;
 use crate::commands::quarantine::{final_discard, selection};
-use crate::deployment::system::{CONCURRENT_REQUESTS, Setting, System};
+use crate::deployment::system::{CONCURRENT_REQUESTS, Function, Setting, System};
 use crate::failure::Failure;
 use crate::tables::quarantined::Case;
-use crate::text::Text;
+use crate::text::{Text, text};
 
 /// The page has asked before it sent the form.
 pub(super) const ASKED: Writing = Writing { dry_run: false, yes: true };
@@ -113,14 +113,16 @@ pub(super) async fn run(aws: &Aws, system: &System, repair: Repair) -> Result<Re
     Ok(Reply::Done(Box::new(done?), events))
 }
 
-/// Returns a message's call, if only the provider knows the outcome.
+/// Returns a message's call, if an operator can resolve it.
 pub(super) async fn open_call(aws: &Aws, system: &System, message: &Detail) -> Result<Option<OpenCall>, Failure> {
-    if message.reason != Reason::Unknown.as_str() {
-        return Ok(None);
-    }
+    let calls = |consumer: &Function| {
+        consumer.owner() == message.consumer && consumer.setting(Setting::PendingCallsTable).is_some()
+    };
+    let reason = Reason::ALL.iter().find(|reason| reason.as_str() == message.reason);
+    let Some(&reason) = reason.filter(|_| system.consumers().any(calls)) else { return Ok(None) };
     // A resolution without a redrive leaves the reason, and gives the call a response or removes it.
     match resolve::preview(aws, system, &message.id, Some(&message.consumer)).await {
-        Ok(call) => Ok(call.response.is_none().then(|| OpenCall::new(&call, &message.aggregate_id))),
+        Ok(call) => Ok(OpenCall::of(&call, reason, &message.aggregate_id, aws.database.now())),
         Err(Failure::Usage(_)) => Ok(None),
         Err(unread) => Err(unread),
     }
@@ -174,7 +176,8 @@ async fn repair_picked(aws: &Aws, system: &System, picked: &Picked) -> Result<Re
             let one = async |case: Case| {
                 let (shown, response) = (case.fingerprint(), picked.response.clone());
                 let Case { id: event, owner: consumer, .. } = case;
-                resolve(aws, system, Resolution { event, consumer, shown, executed, status, response, call: None })
+                let (call, replaced) = (None, None);
+                resolve(aws, system, Resolution { event, consumer, shown, executed, status, response, call, replaced })
                     .await
             };
             selection::for_each(aws, system, &list, "resolve", one).await
@@ -258,10 +261,13 @@ async fn edit(
 }
 
 async fn resolve(aws: &Aws, system: &System, resolution: Resolution) -> Result<Done, Failure> {
-    let Resolution { event, consumer, executed, status, response: body, call, .. } = resolution;
+    let Resolution { event, consumer, executed, status, response: body, call, replaced, .. } = resolution;
     // A resolution without a redrive leaves the message as it was.
-    if resolve::preview(aws, system, &event, Some(&consumer)).await?.response.is_some() {
-        return Err(Failure::Usage("the call already has a response; look at the message again".into()));
+    let stored = resolve::preview(aws, system, &event, Some(&consumer)).await?.response;
+    if stored.map(|response| StoredResponse::of(&response).fingerprint) != replaced {
+        let problem =
+            if replaced.is_some() { "the stored response has changed" } else { "the call already has a response" };
+        return Err(Failure::Usage(text!("{problem}; look at the message again")));
     }
     let (not_executed, consumer) = (!executed, Some(consumer));
     let options = Resolve {

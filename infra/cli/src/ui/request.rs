@@ -109,6 +109,8 @@ pub(super) struct Resolution {
     pub(super) response: String,
     /// The start of the call that the page has shown, in epoch milliseconds.
     pub(super) call: Option<i64>,
+    /// The fingerprint of the stored response that the page has offered to replace.
+    pub(super) replaced: Option<u64>,
 }
 
 /// Rows of a saved list, and what to do with them.

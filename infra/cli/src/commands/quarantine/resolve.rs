@@ -1,13 +1,15 @@
 //! Resolves a call whose outcome is unknown.
 
 use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
 use jiff::Timestamp;
 use oncebox::http::Response;
-use oncebox::operations::{Entry, PendingCall, PendingCalls, Quarantine, Resolution};
+use oncebox::operations::{Advice, CallState, Entry, PendingCall, PendingCalls, Quarantine, Resolution};
+use oncebox::quarantine::Reason;
 use oncebox::time::Deadline;
 
 use super::body::read_body;
@@ -29,7 +31,7 @@ use crate::wording::{NEVER_IF_PENDING, call_of, time};
 
 /// The most that the library stores of a response, so that it fits into one row with its request.
 const MAX_BODY_BYTES: usize = 128 * 1024;
-const DEFAULT_STATUS: u16 = 200;
+pub(crate) const DEFAULT_STATUS: u16 = 200;
 
 #[derive(Debug, Clone, Args)]
 #[command(group = ArgGroup::new("answer").required(true).args(["executed", "not_executed", "refused"]))]
@@ -71,7 +73,7 @@ pub(crate) struct Resolve {
     pub(crate) writing: Writing,
 }
 
-/// A call whose outcome only its provider knows.
+/// A call that an operator can resolve, or whose stored response can be replaced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct OpenCall {
     /// Epoch milliseconds.
@@ -79,11 +81,35 @@ pub(crate) struct OpenCall {
     pub(crate) provider: String,
     /// The id of its event's entity, which can be empty.
     pub(crate) entity: String,
+    /// `None` if only the provider knows the outcome.
+    pub(crate) response: Option<StoredResponse>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct StoredResponse {
+    pub(crate) status: u16,
+    /// Changes when the response is replaced by another one.
+    pub(crate) fingerprint: u64,
 }
 
 impl OpenCall {
-    pub(crate) fn new(call: &PendingCall, entity: &str) -> Self {
-        Self { started_at: call.started_at, provider: call.provider.clone(), entity: entity.to_owned() }
+    /// Returns the call of a message that is in quarantine for `reason`, unless it is to be left alone.
+    pub(crate) fn of(call: &PendingCall, reason: Reason, entity: &str, now: Timestamp) -> Option<Self> {
+        let is_open = call.advice(reason, now) == Advice::AskProvider || call.state(now) == CallState::Executed;
+        is_open.then(|| Self {
+            started_at: call.started_at,
+            provider: call.provider.clone(),
+            entity: entity.to_owned(),
+            response: call.response.as_ref().map(StoredResponse::of),
+        })
+    }
+}
+
+impl StoredResponse {
+    pub(crate) fn of(response: &Response) -> Self {
+        let mut hasher = DefaultHasher::new();
+        (response.status(), response.body(), Vec::from_iter(response.headers())).hash(&mut hasher);
+        Self { status: response.status(), fingerprint: hasher.finish() }
     }
 }
 

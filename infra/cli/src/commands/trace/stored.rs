@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oncebox::operations::{Advice, CallState, PendingCall, PendingCallError, PendingCalls, Quarantine, Summary};
+use oncebox::operations::{CallState, PendingCall, PendingCallError, PendingCalls, Quarantine, Summary};
 use oncebox::quarantine::Reason;
 
 use super::remedy::{History, Remedy};
@@ -207,9 +207,9 @@ impl Tables<'_> {
             (step.next, step.discards) = (remedy.next(), remedy.discards());
             self.hold_back(entry, &remedy.command(Suggest::Redrive), step).await;
             step.is_applied_since = remedy.is_applied_since();
-            step.open_call = call
-                .filter(|(_, advice)| *advice == Advice::AskProvider)
-                .map(|(call, _)| OpenCall::new(call, &entry.aggregate_id));
+            step.open_call = open_call
+                .zip(entry.reason)
+                .and_then(|(call, reason)| OpenCall::of(call, reason, &entry.aggregate_id, aws.database.now()));
             let table = function.setting(Setting::QuarantineTable);
             step.fingerprint = table.map(|table| quarantined::fingerprint(table, &entry.key, entry.last_failed_at));
             if history.awaits_redrive {

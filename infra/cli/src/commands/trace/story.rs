@@ -134,7 +134,7 @@ pub(crate) struct Step {
     /// Why the message is in quarantine.
     #[serde(skip)]
     pub(super) reason: Option<Reason>,
-    /// A call that may have been carried out, which only the provider knows.
+    /// A call that an operator can resolve.
     #[serde(skip)]
     pub(crate) open_call: Option<OpenCall>,
     /// That of a quarantined message, if a function of the system owns it.

@@ -7,7 +7,7 @@ use crate::commands::quarantine::done::{Done, Warnings};
 use crate::commands::quarantine::final_discard::{self, Plan};
 use crate::commands::quarantine::list::List;
 use crate::commands::quarantine::message::{LATER_COPY, NO_HANDLER_RUNS, ONLY_COPY};
-use crate::commands::quarantine::resolve::OpenCall;
+use crate::commands::quarantine::resolve::{DEFAULT_STATUS, OpenCall, StoredResponse};
 use crate::commands::report::Report;
 use crate::commands::switch::Switched;
 use crate::shell::{Command, Options, Suggest};
@@ -19,6 +19,8 @@ pub(super) const SELECTED: &str = "{selected}";
 /// Likewise for the providers of the selected calls, and for their entities after the word "about".
 const PROVIDERS: &str = "{providers}";
 const ENTITIES: &str = "{entities}";
+/// Likewise for the status that the person has typed.
+const STATUS: &str = "{status}";
 /// Messages that a question names. The script has the same limit.
 const MAX_NAMED: usize = 3;
 const BOTH_DISCARDS: &str = "Only a final discard stops later copies. \
@@ -50,32 +52,63 @@ pub(super) fn of_message(
     if !allow_writes {
         return read_only();
     }
+    let resolve = |call: &OpenCall| {
+        let hidden = html! {
+            input type="hidden" name="event" value=(event);
+            input type="hidden" name="consumer" value=(consumer);
+            input type="hidden" name="shown" value=(fingerprint);
+            input type="hidden" name="call" value=(call.started_at);
+        };
+        resolution(call, &hidden)
+    };
+    let unknown = open_call.filter(|call| call.response.is_none());
     html! {
-        @if let Some(OpenCall { started_at, provider, entity }) = open_call {
-            @let about = if entity.is_empty() { String::new() } else { format!(" about {}", printable(entity)) };
-            @let (provider, call) = (printable(provider), call_of(*started_at) + &about);
-            p { "Ask " strong { (provider) } " whether it carried out " (call) "." }
-            form.fields method="post" action="resolve" autocomplete="off" {
-                input type="hidden" name="event" value=(event);
-                input type="hidden" name="consumer" value=(consumer);
-                input type="hidden" name="shown" value=(fingerprint);
-                input type="hidden" name="call" value=(started_at);
-                (response())
-                button name="executed" value="true" data-confirm=(resolve_question(&provider, &call, true)) { "The call was carried out" }
-                button name="executed" value="false" data-confirm=(resolve_question(&provider, &call, false)) { "The call was not carried out" }
-            }
-        }
+        @if let Some(call) = unknown { (resolve(call)) }
         form.fields method="post" action="act" {
             input type="hidden" name="target" value=(event);
             input type="hidden" name="consumer" value=(consumer);
             input type="hidden" name="shown" value=(fingerprint);
-            @if open_call.is_none() {
+            @if unknown.is_none() {
                 button.primary name="verb" value="redrive" { "Redrive" }
             }
             (discard("Discard", "the message"))
             button.danger formaction="final-discard" { "Final discard…" }
         }
         (before_discard(Suggest::SaveBody.of(event, scope).option("consumer", consumer)))
+        @if let Some(call) = open_call.filter(|call| call.response.is_some()) { (resolve(call)) }
+    }
+}
+
+/// Returns the form that records the provider's answer, or that replaces a stored one.
+fn resolution(OpenCall { started_at, provider, entity, response: stored }: &OpenCall, hidden: &Html) -> Html {
+    let about = if entity.is_empty() { String::new() } else { format!(" about {}", printable(entity)) };
+    let (provider, call) = (printable(provider), call_of(*started_at) + &about);
+    let Some(StoredResponse { status, fingerprint }) = stored else {
+        return html! {
+            p { "Ask " strong { (provider) } " whether it carried out " (call) "." }
+            form.fields method="post" action="resolve" autocomplete="off" {
+                (hidden)
+                (response(Some(DEFAULT_STATUS)))
+                button name="executed" value="true" data-confirm=(resolve_question(&provider, &call, true)) { "The call was carried out" }
+                button name="executed" value="false" data-confirm=(resolve_question(&provider, &call, false)) { "The call was not carried out" }
+            }
+        };
+    };
+    let question = format!(
+        "Has {provider} confirmed that it answered {call} with status {STATUS}? The stored response with status {status} is \
+         then deleted, with its body and headers."
+    );
+    html! {
+        p {
+            "The stored response has status " strong { (status) } ". Only if it is wrong, pending or empty, ask " (provider)
+            " for its final answer to " (call) "."
+        }
+        form.fields method="post" action="resolve" autocomplete="off" {
+            (hidden)
+            input type="hidden" name="replaced" value=(fingerprint);
+            (response(None))
+            button name="executed" value="true" data-confirm=(question) { "Replace the response" }
+        }
     }
 }
 
@@ -119,7 +152,7 @@ pub(super) fn of_selection(list: &str, scope: &Options) -> Html {
             // Only these buttons need the status, so all others have `formnovalidate`.
             div #resolve .card popover {
                 h3 { "What does " span #providers { "the provider" } " say about the selected calls?" }
-                (response())
+                (response(Some(DEFAULT_STATUS)))
                 button name="verb" value="executed" data-confirm=(resolve_question(PROVIDERS, &calls, true)) { "They were carried out" }
                 button name="verb" value="not_executed" data-confirm=(resolve_question(PROVIDERS, &calls, false)) { "They were not carried out" }
             }
@@ -140,7 +173,9 @@ fn redrive(label: &str, messages: &str) -> Html {
 
 fn resolve_question(provider: &str, call: &str, is_executed: bool) -> String {
     if is_executed {
-        format!("Has {provider} confirmed that it carried out {call}? The request is then never sent.")
+        format!(
+            "Has {provider} confirmed that it carried out {call} with status {STATUS}? The request is then never sent."
+        )
     } else {
         format!("Has {provider} confirmed that it did not carry out {call}? The request is then sent again.")
     }
@@ -154,9 +189,9 @@ fn discard(label: &str, messages: &str) -> Html {
     html! { button.danger name="verb" value="discard" formnovalidate data-confirm=(question) { (label) } }
 }
 
-fn response() -> Html {
+fn response(status: Option<u16>) -> Html {
     html! {
-        label { "Status of the response" input name="status" type="number" min="100" max="599" value="200" required; }
+        label { "Status of the response" input name="status" type="number" min="100" max="599" value=[status] required; }
         label { "Its body, if the handler needs it" input name="response"; }
     }
 }
