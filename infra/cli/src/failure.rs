@@ -43,6 +43,14 @@ impl Failure {
         move |error| Self::Failed(text!("could not {action}: {}", redacted_message(&error)))
     }
 
+    pub(crate) fn text(&self) -> Text {
+        match self {
+            Self::Usage(text) | Self::Failed(text) | Self::Inaccessible(text) => text.clone(),
+            Self::Refusal(refusal) => refusal.error(),
+            Self::Output(_) | Self::Declined => self.to_string().into(),
+        }
+    }
+
     pub(crate) fn exit_status(&self) -> u8 {
         match self {
             Self::Usage(_) | Self::Refusal(_) => 2,
@@ -57,11 +65,7 @@ impl Failure {
 
 impl From<Failure> for Text {
     fn from(failure: Failure) -> Self {
-        match failure {
-            Failure::Usage(text) | Failure::Failed(text) | Failure::Inaccessible(text) => text,
-            Failure::Refusal(refusal) => refusal.error(),
-            Failure::Output(_) | Failure::Declined => failure.to_string().into(),
-        }
+        failure.text()
     }
 }
 

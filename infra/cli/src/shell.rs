@@ -141,6 +141,19 @@ impl Command {
         Self { open: Some(name), ..self }
     }
 
+    /// Returns what a command of this tool does, and to what.
+    pub(crate) fn suggestion(&self) -> Option<(Suggest, Option<&str>)> {
+        match self.program {
+            Program::Oncebox(kind) => Some((kind, self.operands.first().map(String::as_str))),
+            Program::Aws(_) => None,
+        }
+    }
+
+    /// Returns the options that have a value, without those that select the system.
+    pub(crate) fn values(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.options.0.iter().filter_map(|(name, value)| Some((*name, value.as_deref()?)))
+    }
+
     pub(crate) fn has_open_option(&self) -> bool {
         self.open.is_some()
     }

@@ -2,6 +2,7 @@
 
 const live = document.getElementById("live");
 const selection = document.getElementById("selection");
+const switched = document.querySelector("[action=switch] select");
 
 /** Makes `old` equal to `fresh` in place, so that focus, selected text and opened details survive an update. */
 function update(old, fresh) {
@@ -76,6 +77,17 @@ function showSelection({ target }) {
   selection.querySelector("[popovertarget=resolve]").disabled = isMixed || !reasons.has("unknown");
 }
 
+function offerReplacement() {
+  selection.querySelector("[value=edit]").disabled = !selection.elements.find.value;
+}
+
+/** Selects the consumer that was last chosen in this tab, so that Resume after Pause is about the same one. */
+function keepConsumer() {
+  const last = sessionStorage.getItem("consumer");
+  if ([...switched.options].some(({ value }) => value === last)) switched.value = last;
+  switched.addEventListener("change", () => sessionStorage.setItem("consumer", switched.value));
+}
+
 /** Returns the different values that the selected messages have in a data attribute. */
 function selectedValues(name) {
   return [...new Set([...document.querySelectorAll("[data-id]:checked")].map((box) => box.dataset[name]))].filter(Boolean);
@@ -101,6 +113,8 @@ async function showStoppedWork() {
 
 if (live) watch();
 if (selection) for (const name of ["change", "pageshow"]) addEventListener(name, showSelection);
+if (selection) for (const name of ["input", "pageshow"]) addEventListener(name, offerReplacement);
+if (switched) keepConsumer();
 // The overview has its own warning for a tool that does not answer.
 showStoppedWork().catch(() => {});
 
@@ -141,5 +155,5 @@ addEventListener("keydown", (event) => {
 document.getElementById("edit")?.addEventListener("keydown", (event) => {
   if (event.key !== "Enter" || event.isComposing || !event.target.matches("input")) return;
   event.preventDefault();
-  selection.requestSubmit(selection.querySelector("[value=edit]"));
+  selection.querySelector("[value=edit]").click();
 });

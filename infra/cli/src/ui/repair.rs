@@ -61,6 +61,9 @@ impl Operator for Form<'_> {
             Self::Replacement(Replace { find, .. }) if find.is_empty() => {
                 Err(Failure::Usage("state the text to replace".into()))
             }
+            Self::Replacement(Replace { find, .. }) if !text.contains(find) => {
+                Err(Failure::Usage("the body does not contain this text, whose case must match too".into()))
+            }
             Self::Replacement(Replace { find, replacement, .. }) => Ok(text.replace(find, replacement)),
         }
     }
@@ -98,6 +101,9 @@ pub(super) async fn run(aws: &Aws, system: &System, repair: Repair) -> Result<Re
         Repair::Selection(picked) => return repair_picked(aws, system, &picked).await,
         Repair::Replace(replace) => {
             selection::check_is_kept(&replace.list)?;
+            if !replace.confirmed {
+                return ask_to_replace(aws, system, replace).await;
+            }
             let one =
                 async |case: Case| edit(aws, system, case.id, case.owner, Form::Replacement(&replace), ASKED).await;
             (
@@ -165,7 +171,8 @@ async fn repair_picked(aws: &Aws, system: &System, picked: &Picked) -> Result<Re
         PickedVerb::Discard => act(aws, system, &list, Verb::Discard).await,
         PickedVerb::FinalDiscard => return discard_finally(aws, system, &list, false).await,
         PickedVerb::Edit => {
-            let replace = Replace { list, find: picked.find.clone(), replacement: picked.replacement.clone() };
+            let (find, replacement) = (picked.find.clone(), picked.replacement.clone());
+            let replace = Replace { list, find, replacement, confirmed: false };
             return ask_to_replace(aws, system, replace).await;
         }
         PickedVerb::Executed | PickedVerb::NotExecuted => {
@@ -200,7 +207,7 @@ async fn ask_to_replace(aws: &Aws, system: &System, replace: Replace) -> Result<
         return Ok(Reply::Unchanged(actions::count_interrupted()));
     }
     if plan.done == 0 {
-        return Ok(Reply::Unchanged(actions::done(&plan, &[])));
+        return Ok(Reply::Unchanged(actions::nothing_to_replace(&plan, &replace)));
     }
 
     let replace = Replace { list: selection::pick(aws, &replace.list, &changed.take())?, ..replace };

@@ -128,12 +128,15 @@ pub(super) struct Picked {
     pub(super) rows: HashMap<String, String>,
 }
 
-/// A replacement of text in the bodies of a saved list, which the person has confirmed.
+/// A replacement of text in the bodies of a saved list.
 #[derive(Deserialize)]
 pub(super) struct Replace {
     pub(super) list: String,
     pub(super) find: String,
     pub(super) replacement: String,
+    /// Whether the person has seen which bodies change.
+    #[serde(default)]
+    pub(super) confirmed: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]

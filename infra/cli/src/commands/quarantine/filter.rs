@@ -42,7 +42,7 @@ pub(crate) struct TextFilter {
     /// Only messages whose error contains this text, in upper or lower case
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) error: Option<String>,
-    /// Only messages whose body contains this text, such as a customer's id
+    /// Only messages whose body contains this text in the same case, such as a customer's id
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     // In a browser, a form's field with this name would hide the form's method `contains`.
     #[serde(rename = "body")]

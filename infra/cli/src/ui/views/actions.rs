@@ -2,7 +2,7 @@
 
 use maud::{Html, html};
 
-use super::parts::{Tone, banner, conditional, encoded, next_steps, trace_link};
+use super::parts::{Tone, banner, conditional, encoded, next_steps, trace_link, with_links};
 use crate::commands::quarantine::done::{Done, Warnings};
 use crate::commands::quarantine::final_discard::{self, Plan};
 use crate::commands::quarantine::list::List;
@@ -147,7 +147,7 @@ pub(super) fn of_selection(list: &str, scope: &Options) -> Html {
                 h3 { "Replace text in the selected bodies" }
                 label { "Find" input name="find"; }
                 label { "Replace with" input name="replacement"; }
-                button.primary name="verb" value="edit" formnovalidate { "Replace…" }
+                button.primary name="verb" value="edit" formnovalidate disabled { "Replace…" }
             }
             // Only these buttons need the status, so all others have `formnovalidate`.
             div #resolve .card popover {
@@ -218,13 +218,13 @@ pub(crate) fn final_question(plan: &Plan, list: &str, scope: &Options) -> Html {
 
 /// Shows which bodies a replacement would change, and asks. `plan` is its dry run, and `replace` has these messages.
 pub(in crate::ui) fn replace_question(plan: &Done, replace: &Replace, ids: &[String], scope: &Options) -> Html {
-    let Replace { list, find, replacement } = replace;
+    let Replace { list, find, replacement, .. } = replace;
     let details = html! {
         p {
             "Replace " q { (printable(find)) } " with " q { (printable(replacement)) } " in the bodies of "
             (plan.done) " of " (count(plan.selected, "message")) "?"
         }
-        @for (error, messages) in &plan.failed { p { "Left out: " (count(*messages, "message")) ": " (printable(error)) } }
+        (left_out(plan))
         @if plan.broken_json > 0 { p { strong { "Warning: " (count(plan.broken_json, "message")) " would not be valid JSON." } } }
         p { "An edit keeps no copy of the old body, which can be the only one. First save the output of:" }
         (next_steps(&[Suggest::SaveBody.of(list, scope).into()]))
@@ -233,11 +233,33 @@ pub(in crate::ui) fn replace_question(plan: &Done, replace: &Replace, ids: &[Str
             input type="hidden" name="list" value=(list);
             input type="hidden" name="find" value=(find);
             input type="hidden" name="replacement" value=(replacement);
+            input type="hidden" name="confirmed" value="true";
             button.danger { "Replace in " (count(plan.done, "message")) }
             a.button href="quarantine" { "Cancel" }
         }
     };
     banner(Tone::Warning, "Confirm the replacement", details)
+}
+
+/// Says that a replacement would change no body, and offers another one for the same messages.
+pub(in crate::ui) fn nothing_to_replace(plan: &Done, Replace { list, find, replacement, .. }: &Replace) -> Html {
+    let details = html! {
+        (left_out(plan))
+        @for remark in plan.remarks() { p { (printable(&remark)) } }
+        p { "Your selection of " (count(plan.selected, "message")) " is kept, so you can try another text." }
+        form.fields method="post" action="replace" autocomplete="off" {
+            input type="hidden" name="list" value=(list);
+            label { "Find" input name="find" value=(find) required; }
+            label { "Replace with" input name="replacement" value=(replacement); }
+            button.primary { "Replace…" }
+            a.button href="quarantine" { "Cancel" }
+        }
+    };
+    banner(Tone::Neutral, "No body would change", details)
+}
+
+fn left_out(plan: &Done) -> Html {
+    html! { @for (error, messages) in &plan.failed { p { "Left out: " (count(*messages, "message")) ": " (with_links(error)) } } }
 }
 
 /// Replaces a question whose dry run has ended early, because its numbers would read as if they were whole.
@@ -272,7 +294,7 @@ fn refused(plan: &Plan) -> Html {
 fn warnings(label: &str, warnings: &Warnings) -> Html {
     html! {
         @for (warning, events) in &warnings.0 {
-            p { strong { (label) } (printable(warning)) }
+            p { strong { (label) } (with_links(warning)) }
             ul { @for event in events { li { (trace_link(&event.key)) } } }
         }
     }
@@ -281,7 +303,7 @@ fn warnings(label: &str, warnings: &Warnings) -> Html {
 /// Shows the result of a repair. `events` are those of its first messages.
 pub(crate) fn done(done: &Done, events: &[String]) -> Html {
     let details = html! {
-        @for (caption, error) in done.errors() { p { (caption) ": " (printable(error)) } }
+        @for (caption, error) in done.errors() { p { (caption) ": " (with_links(error)) } }
         (warnings("Warning for ", &done.warnings))
         (conditional(&done.conditional))
         @for remark in done.remarks() { p { (printable(&remark)) } }

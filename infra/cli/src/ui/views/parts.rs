@@ -6,6 +6,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use crate::conditional::Conditional;
 use crate::failure::Failure;
 use crate::progress::Progress;
+use crate::shell::{Command, Suggest};
 use crate::text::{Part, Text};
 use crate::wording::{self, printable};
 
@@ -67,7 +68,7 @@ pub(crate) fn failure(failure: &Failure) -> Html {
     } else {
         "The request failed"
     };
-    banner(Tone::Bad, headline, html! { p role="alert" { (printable(&failure.to_string())) } })
+    banner(Tone::Bad, headline, html! { p role="alert" { (with_links(&failure.text())) } })
 }
 
 /// Shows the answer to a form again, if it is still kept.
@@ -81,8 +82,44 @@ pub(crate) fn earlier_answer(answer: Option<&Html>) -> Html {
 }
 
 pub(crate) fn unread(gaps: &[Text]) -> Html {
-    let list = html! { ul { @for gap in gaps { li { (printable(gap)) } } } };
+    let list = html! { ul { @for gap in gaps { li { (with_links(gap)) } } } };
     html! { @if !gaps.is_empty() { (banner(Tone::Warning, "This answer is incomplete", list)) } }
+}
+
+/// Shows a sentence, in which a link replaces each command that has a view on this page.
+pub(super) fn with_links(text: &Text) -> Html {
+    html! {
+        @for part in text.parts() {
+            @match part {
+                Part::Command(command) | Part::InBackticks(command) => @match view_of(command) {
+                    Some((address, name)) => a href=(address) { (printable(&name)) },
+                    None => code { (printable(&command.line())) },
+                },
+                words => (words.shown()),
+            }
+        }
+    }
+}
+
+/// Returns the address and the name of the view that shows the same as a command.
+fn view_of(command: &Command) -> Option<(String, String)> {
+    let filters = command
+        .values()
+        .map(|(name, value)| format!("{}={}", if name == "contains" { "body" } else { name }, encoded(value)));
+    let filters = Vec::from_iter(filters).join("&");
+    Some(match command.suggestion()? {
+        (Suggest::Trace, Some(id)) => (format!("trace?event={}", encoded(id)), format!("the story of {id}")),
+        (Suggest::ShowBody, Some(id)) => {
+            (format!("message?event={}&{filters}", encoded(id)), format!("the message {id}"))
+        }
+        (Suggest::ListQuarantine, _) => (format!("quarantine?{filters}"), "the quarantine".to_owned()),
+        (Suggest::ListTimers | Suggest::ShowTimers, entity) => {
+            (format!("timers?entity={}", encoded(entity.unwrap_or_default())), "the timers".to_owned())
+        }
+        (Suggest::Status, _) => ("./".to_owned(), "the overview".to_owned()),
+        (Suggest::Doctor, _) => ("doctor".to_owned(), "the doctor".to_owned()),
+        _ => return None,
+    })
 }
 
 /// Shows advice, and below it the commands, which can be copied.
@@ -160,6 +197,19 @@ mod tests {
     fn an_event_id_cannot_add_html_or_another_parameter() {
         let shown = trace_link("<b>&x=1#").into_string();
         assert_eq!(shown, r#"<a class="id" href="trace?event=%3Cb%3E%26x%3D1%23">&lt;b&gt;&amp;x=1#</a>"#);
+    }
+
+    #[test]
+    fn only_a_command_without_a_view_stays_a_command() {
+        let scope = crate::shell::Options::NONE.with("system", "shop");
+        let shown = |command: Command| with_links(&(Text::from("see: ") + command)).into_string();
+        let list = Suggest::ListQuarantine.within(&scope).option("consumer", "mail").option("contains", "a&b");
+        assert_eq!(shown(list), r#"see: <a href="quarantine?consumer=mail&amp;body=a%26b">the quarantine</a>"#);
+        assert_eq!(
+            shown(Suggest::Trace.of("<b>", &scope)),
+            r#"see: <a href="trace?event=%3Cb%3E">the story of &lt;b&gt;</a>"#
+        );
+        assert_eq!(shown(Suggest::Restore.within(&scope)), "see: <code>oncebox replay --restore --system shop</code>");
     }
 
     #[test]

@@ -67,7 +67,7 @@ fn filters(system: &System, filter: &Filter, is_filtered: bool) -> Html {
             label { "Reason" (choice("reason", reasons, filter.reason.as_deref())) }
             label { "Event type" input name="type" value=[&filter.event_type]; }
             label { "Error contains" input name="error" value=[&filter.text.error]; }
-            label { "Body contains" input name="body" value=[&filter.text.contains]; }
+            label { "Body contains (case-sensitive)" input name="body" value=[&filter.text.contains]; }
             button { "Filter" }
             @if is_filtered { a.button href="quarantine" { "Clear" } }
         }
