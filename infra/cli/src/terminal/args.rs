@@ -193,7 +193,7 @@ Examples:
         /// The consumer, if the event is in quarantine for several
         #[arg(long, value_name = "NAME")]
         consumer: Option<String>,
-        /// Also print the body, which can contain personal data
+        /// Also print the body and the stored response to its call, which can contain personal data
         #[arg(long)]
         body: bool,
     },

@@ -3,7 +3,7 @@
 use super::screen::{DRY_RUN, Print, Screen};
 use crate::commands::quarantine::done::Done;
 use crate::commands::quarantine::list::{Group, List, Message};
-use crate::commands::quarantine::show::{Detail, Details};
+use crate::commands::quarantine::show::{Detail, Details, Response};
 use crate::text::text;
 use crate::wording::{self, EDITED, count};
 
@@ -67,6 +67,15 @@ impl Print for Details {
                 screen.table(["ATTRIBUTE", "VALUE"], attributes.map(|(name, one)| [name.clone(), one.value.clone()]));
             }
             if let Some(body) = &message.body {
+                screen.body(body);
+            }
+            if let Some(Response { status, headers, body }) = &message.response {
+                let headers = headers.iter().map(|(name, value)| ["header".to_owned(), format!("{name}: {value}")]);
+                let size = ["body".to_owned(), if body.is_empty() { "empty".to_owned() } else { "below".to_owned() }];
+                screen.table(
+                    ["", "STORED RESPONSE"],
+                    [["status".to_owned(), status.to_string()]].into_iter().chain(headers).chain([size]),
+                );
                 screen.body(body);
             }
         }

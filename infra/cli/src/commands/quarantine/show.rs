@@ -5,7 +5,7 @@ use oncebox::event::{Envelope, MessageAttributes};
 use oncebox::operations::{Entry, Quarantine, Timers};
 use serde::Serialize;
 
-use super::message::not_in_quarantine;
+use super::message::{not_in_quarantine, pending_call};
 use super::saved_list;
 use crate::aws::Aws;
 use crate::commands::report::Report;
@@ -54,11 +54,22 @@ pub(crate) struct Detail {
     /// Shown only with the body, because it can name a customer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) message_group: Option<String>,
+    /// The stored response to the event's call. Shown only with the body, because it can have personal data too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) response: Option<Response>,
     #[serde(skip)]
     pub(crate) fingerprint: u64,
 }
 
-/// Shows the messages, with their bodies only on request, which is recorded.
+#[derive(Debug, Serialize)]
+pub(crate) struct Response {
+    pub(crate) status: u16,
+    pub(crate) headers: Vec<(String, String)>,
+    /// Bytes that are not UTF-8 are replaced.
+    pub(crate) body: String,
+}
+
+/// Shows the messages, with their bodies and stored responses only on request, which is recorded.
 pub(crate) async fn show(
     aws: &Aws,
     system: &System,
@@ -124,6 +135,12 @@ async fn detail(aws: &Aws, system: &System, case: &Case, reader: Option<&str>) -
     let history = aws.gaps.note(audit::find(aws, &case.table, &case.pk).await).unwrap_or_default();
     let is_edited = audit::is_edit(&history, last_failed_at, &format!("{}: {}", message.reason, message.detail));
     let is_cancelled = aws.gaps.note(is_cancelled(aws, system, case, &message.body).await).unwrap_or_default();
+    let call = if with_body { aws.gaps.note(pending_call(aws, system, &message).await).flatten() } else { None };
+    let response = call.and_then(|(_, call)| call.response).map(|response| Response {
+        status: response.status(),
+        headers: response.headers().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        body: String::from_utf8_lossy(response.body()).into_owned(),
+    });
     Ok(Some(Detail {
         id: case.id.clone(),
         consumer: message.owner,
@@ -144,6 +161,7 @@ async fn detail(aws: &Aws, system: &System, case: &Case, reader: Option<&str>) -
         body: with_body.then_some(message.body),
         message_attributes: if with_body { message.attributes } else { MessageAttributes::new() },
         message_group: message.message_group.filter(|_| with_body),
+        response,
         fingerprint: quarantined::fingerprint(&case.table, &case.key(), last_failed_at),
     }))
 }

@@ -26,6 +26,7 @@ use crate::deployment::queue::Queue;
 use crate::deployment::system::{Function, Setting, System};
 use crate::failure::Failure;
 use crate::invocations::answer::Verdict;
+use crate::invocations::handled_types;
 use crate::judge::{Doubt, Judge, Judgement, State};
 use crate::monitoring::logs::{self, FailedAttempt, Fate, LAST_RETRY_MILLIS};
 use crate::shell::Suggest;
@@ -229,19 +230,42 @@ impl Delivery<'_> {
         let selected = self.connections.outboxes.iter().filter(|outbox| outbox.is_selected);
         let destinations: Vec<Destination> = selected.flat_map(|outbox| outbox.routes.all()).cloned().collect();
         let no_record = |detail: &str| Step::new(None, self.consumer.owner(), What::NoRecord, detail);
-        Some(
-            match self.connections.own_subscriptions.reaches_with_type(
-                self.consumer,
-                &destinations,
-                &self.lead.event_type,
-                "",
-            ) {
-                Some(false) => return None,
-                _ if self.consumer.setting(Setting::InboxTable).is_none() => no_record(NO_RECORDS),
-                None => no_record("it may not receive such events"),
-                Some(true) => self.in_queue("no inbox row", Vec::new()).await,
-            },
-        )
+        let Lead { event_type, aggregate_type, .. } = self.lead;
+        let subscriptions = &self.connections.own_subscriptions;
+        let is_reached = subscriptions.reaches_with_type(self.consumer, &destinations, event_type, aggregate_type);
+        if is_reached == Some(false) || self.ignores_type().await {
+            return None;
+        }
+
+        Some(match is_reached {
+            _ if self.consumer.setting(Setting::InboxTable).is_none() => no_record(NO_RECORDS),
+            None if event_type.is_empty() => no_record("it may not receive this event, whose type is not known"),
+            None => no_record("it may not receive this event; its type is not enough to tell"),
+            Some(_) => self.in_queue(&self.lacks_row(), Vec::new()).await,
+        })
+    }
+
+    /// Returns whether the consumer says that it acknowledges events of this type without a handler.
+    async fn ignores_type(&self) -> bool {
+        let event_type = &self.lead.event_type;
+        if event_type.is_empty() || self.consumer.is_other_language {
+            return false;
+        }
+        // A consumer that cannot be asked is listed.
+        let Ok(Some(handlers)) = handled_types::list(self.aws, None, self.consumer).await else { return false };
+        !handlers.types.contains(event_type) && (handlers.ignored.contains(event_type) || !handlers.retries_others)
+    }
+
+    /// Says that the inbox has no row. The subscriptions say nothing about an event that was sent straight to another queue.
+    fn lacks_row(&self) -> String {
+        let is_own =
+            |source| self.connections.publishing.functions.iter().any(|one| one.event_source() == Some(source));
+        match self.lead.key.as_deref().and_then(|key| key.split_once('#')) {
+            Some((source, _)) if !source.is_empty() && !is_own(source) => {
+                format!("no inbox row; it is not known whether {source} sends it such events")
+            }
+            _ => "no inbox row".to_owned(),
+        }
     }
 
     async fn attempts(&self) -> Vec<FailedAttempt> {

@@ -142,7 +142,8 @@ impl Remedy<'_> {
             ],
             Advice::RedriveOrDiscard => {
                 let mut next = vec![
-                    "the call has a response, but its effects are missing:".into(),
+                    Text::caption("the call has a response, but its effects are missing; read that response")
+                        + self.command(Suggest::ShowBody),
                     Text::either("fix the cause of the error, and send the message back")
                         + self.command(Suggest::Redrive),
                     Text::or(ONLY_NOT_FINAL) + self.replace_response(call),

@@ -9,7 +9,7 @@ use super::actions::Standing;
 use super::parts::{Tone, badge, banner, failure, next_steps, timestamp, trace_link};
 use super::{actions, quarantine};
 use crate::commands::quarantine::resolve::OpenCall;
-use crate::commands::quarantine::show::{Detail, Details};
+use crate::commands::quarantine::show::{Detail, Details, Response};
 use crate::failure::Failure;
 use crate::shell::{Options, Suggest};
 use crate::tables::audit::{Action, is_edit};
@@ -34,6 +34,7 @@ pub(crate) fn page(details: &Details, open_calls: &[Option<OpenCall>], scope: &O
                 section.card { h2 { "History " span.muted { "in UTC" } } (history(message)) }
             }
             section.card { h2 { "Body " span.muted { (count(message.bytes, "byte")) } } (body(message, allow_writes)) }
+            @if let Some(stored) = &message.response { (response(stored)) }
         }
     }
 }
@@ -96,6 +97,19 @@ fn body(Detail { id, consumer, body, fingerprint: shown, .. }: &Detail, allow_wr
                 (editor(&NewBody { event, consumer, body: body.clone(), shown: *shown, shown_body, confirmed: false }, html! {}))
             },
             Some(body) => pre id=(anchor) tabindex="-1" { @for line in body.lines() { (printable(line)) "\n" } },
+        }
+    }
+}
+
+fn response(Response { status, headers, body }: &Response) -> Html {
+    html! {
+        section.card {
+            h2 { "Stored response" }
+            dl.facts {
+                dt { "Status" } dd { (status) }
+                @for (name, value) in headers { dt { "Header" } dd { (printable(name)) ": " (printable(value)) } }
+            }
+            @if body.is_empty() { p.muted { "Its body is empty." } } @else { pre { @for line in body.lines() { (printable(line)) "\n" } } }
         }
     }
 }
