@@ -33,8 +33,17 @@ async function askBeforeAReplacement() {
   await system("quarantine", "3");
   await selectAll();
   await button("Edit…").click();
-  await page.getByLabel("Find").fill('"o-1"');
   await page.getByLabel("Replace with").fill('"corrected"');
+  person.posts = [];
+  await page.getByLabel("Find").press("Enter");
+  assert(await button("Replace…").isDisabled(), "there is no text to find");
+  await page.getByLabel("Find").fill('"O-1"');
+  assert.match(await click("Replace…"), /No body would change[^]*3 messages: the body does not contain this text[^]*selection of 3 messages is kept/);
+  assert.doesNotMatch(await shown(), /failed/);
+  assert.equal(person.posts.length, 1);
+  assert.equal(await page.getByLabel("Replace with").inputValue(), '"corrected"');
+  await person.inspect("nothing-to-replace");
+  await page.getByLabel("Find").fill('"o-1"');
   assert.match(await click("Replace…"), /in the bodies of 1 of 3 messages\?[^]*keeps no copy[^]*quarantine show list-\w+ --body --json/);
   await person.inspect("replace");
   await system("expect writes", "0");
@@ -157,7 +166,7 @@ async function resolveAfterADenial() {
   assert.match(await shown(), /Ask bank whether it carried out the call of .* about o-0\./);
   await person.inspect("unknown-call");
   assert.match(await click("The call was carried out"), /could not resolve/);
-  assert.match(person.lastQuestion, /^Has bank confirmed that it carried out the call of .* about o-0\?/);
+  assert.match(person.lastQuestion, /^Has bank confirmed that it carried out the call of .* about o-0 with status 200\?/);
   await visit("trace?event=api%23e-0");
   assert.match(await shown(), /Ask bank whether/);
   assert.doesNotMatch(await shown(), /resolved as/);
@@ -171,6 +180,104 @@ async function resolveAfterADenial() {
   await person.waitFor("What does bank say");
   assert.match(await click("They were not carried out"), /resolve: 1 of 1/);
   assert.match(person.lastQuestion, /^Has bank confirmed .* 1 message \(api#e-0\) about o-0\?/);
+}
+
+async function correctAResolution() {
+  await system("unknown call");
+  await selectAll();
+  await button("Resolve…").click();
+  await page.getByLabel("Status of the response").fill("500");
+  assert.match(await click("They were carried out"), /resolve: 1 of 1/);
+  assert.match(person.lastQuestion, /about o-0 with status 500\?/);
+
+  await system("unknown call");
+  await system("response", "500");
+  await visit("trace?event=api%23e-0");
+  assert.match(await shown(), /The stored response has status 500/);
+  await person.inspect("wrong-resolution");
+  await message("e-0");
+  await person.follow("link", "Show the body", "Stored response");
+  assert.match(await shown(), /Stored response\s+Status\s+500\s+Its body is empty/);
+  await person.inspect("stored-response");
+  const status = page.getByLabel("Status of the response");
+  assert.equal(await status.inputValue(), "", "one click would erase the stored response");
+
+  // A colleague is faster.
+  await system("response", "201");
+  await status.fill("202");
+  assert.match(await click("Replace the response"), /Nothing was done[^]*the stored response has changed/);
+  await message("e-0");
+  await status.fill("202");
+  await system("forget requests");
+  assert.match(await click("Replace the response"), /resolve: 1 of 1/);
+  assert.match(person.lastQuestion, /with status 202\? The stored response with status 201 is then deleted/);
+  await system("expect request", '{"N":"202"}');
+}
+
+async function loseTheAnswerOfARedrive() {
+  await system("quarantine", "1");
+  await system("forget requests");
+  await system("lose answer", "SendMessageBatch");
+  await message("e-0");
+  assert.match(await click("Redrive"), /0 of 1 message, 1 not known[^]*not known: 1 message: it is not known whether the message has arrived/);
+  assert.doesNotMatch(await shown(), /not accepted|failed/);
+  await person.inspect("not-known");
+  await system("expect sent", "e-0");
+  await person.follow("link", "api#e-0", "its event has been applied since");
+}
+
+async function followALinkInARefusal() {
+  await system("quarantine", "1");
+  await message("e-0");
+  await system("quarantine", "0");
+  assert.match(await click("Redrive"), /api#e-0 is not in quarantine/);
+  assert.doesNotMatch(await shown(), /oncebox/);
+  await person.inspect("link");
+  await person.follow("link", "the story of api#e-0", "was found for api#e-0");
+}
+
+async function seeWhatATimerDid() {
+  const story = async () => {
+    await visit("trace?event=Order%23o-1");
+    return shown();
+  };
+  await system("timer");
+  await visit("timers?entity=o-11");
+  assert.match(await shown(), /No timer matches/);
+  assert.doesNotMatch(await shown(), /No timer is waiting/);
+  await person.inspect("no-timer");
+
+  await story();
+  assert.match(await click("Fire now"), /within a minute, unless a commit cancels the timer/);
+  await person.follow("link", "Order#o-1", "The timer is still waiting.");
+  await system("a consumer cancels");
+  assert.match(await story(), /a timer was cancelled[^]*timers fire [^]*The timer was cancelled before any consumer had acted on its event/);
+  await person.inspect("cancelled-timer");
+  await system("deny", '"TableName":"timers"');
+  assert.doesNotMatch(await story(), /cancelled/, "a table that cannot be read proves no cancel");
+
+  await system("timer");
+  await system("deny", "TransactWriteItems");
+  await story();
+  assert.match(await click("Cancel"), /could not cancel the timer/);
+  assert.match(await story(), /1 timer waiting/);
+  assert.doesNotMatch(await shown(), /timers cancel/);
+
+  await system("timer");
+  await system("lose answer", "TransactWriteItems");
+  await story();
+  assert.match(await click("Cancel"), /AWS did not confirm the request to cancel the timer/);
+  await person.follow("link", "the story of Order#o-1", "AWS did not confirm this request. The timer was cancelled");
+  await person.inspect("unconfirmed-cancel");
+  await system("no timers");
+}
+
+async function keepThePausedConsumer() {
+  await visit("./");
+  await page.getByLabel("Consumer").selectOption("loyalty_notification");
+  assert.match(await click("Pause"), /Paused loyalty_notification/);
+  await person.follow("link", "Back to the overview");
+  assert.equal(await page.getByLabel("Consumer").inputValue(), "loyalty_notification");
 }
 
 async function clickTwice() {
@@ -214,6 +321,9 @@ async function keepThePlace() {
   await page.getByLabel("Error contains").fill("ACCOUNT Does Not");
   await page.getByLabel("Event type").fill("orderplaced");
   await person.follow("button", "Filter", "15 messages in 1 group");
+  await page.getByLabel("Body contains (case-sensitive)").fill("ACME");
+  await person.follow("button", "Filter", "No message matches");
+  await person.inspect("case");
 }
 
 /** Only on a wide screen does the bar of actions stay on top of the list. */
@@ -246,11 +356,16 @@ await failAgainAtOnce();
 await pasteAnOldCommand();
 await seeOnlyWhatHasCounted();
 await resolveAfterADenial();
+await correctAResolution();
+await loseTheAnswerOfARedrive();
+await followALinkInARefusal();
+await seeWhatATimerDid();
 await clickTwice();
 await seeThatAwsHangs();
 await keepThePlace();
 await tabBackwardsUnderTheBar();
 await readLongNames();
+await keepThePausedConsumer();
 await seeTheToolEnd();
 assert.deepEqual(person.problems, []);
 process.exit();

@@ -9,6 +9,7 @@ use oncebox_testing::{item, number, text};
 
 use crate::support::account::{Account, Event, HOUR, now, topic};
 use crate::support::browser::{has_browser, use_browser};
+use crate::support::rows::timer;
 use crate::support::site::Site;
 use crate::support::tool::Run;
 
@@ -18,6 +19,7 @@ const QUARANTINE: &str = "shop-quarantine";
 /// Starts again with this many messages in quarantine.
 fn quarantine(account: &mut Account, messages: usize) {
     (account.tables, account.denied, account.delayed, account.requests, account.fails_again) = Default::default();
+    account.unanswered = None;
     for number in 0..messages {
         account.quarantine(BILLING, &Event::new(&format!("e-{number}"), &format!("o-{number}")), BILLING);
     }
@@ -36,6 +38,17 @@ fn add_unknown_call(account: &mut Account) {
     account.put("calls", call);
 }
 
+/// The handler has rejected the response that an operator has given to the call.
+fn add_response(account: &mut Account, status: &str) {
+    account.tables.get_mut(QUARANTINE).unwrap()[0].insert("reason".to_owned(), text("permanent"));
+    account.tables.get_mut("calls").unwrap()[0].extend(item([
+        ("response_status", number(status.parse::<i64>().unwrap())),
+        ("response_headers", AttributeValue::L(Vec::new())),
+        ("response_body", AttributeValue::B(Vec::new().into())),
+        ("response_truncated", AttributeValue::Bool(false)),
+    ]));
+}
+
 fn change(account: &mut Account, words: &[&str]) {
     match *words {
         ["quarantine", messages] => quarantine(account, messages.parse().unwrap()),
@@ -43,6 +56,18 @@ fn change(account: &mut Account, words: &[&str]) {
             quarantine(account, 1);
             add_unknown_call(account);
         }
+        ["response", status] => add_response(account, status),
+        ["timer"] => {
+            quarantine(account, 0);
+            account.set(BILLING, "TIMERS_TABLE", "timers");
+            account.put("timers", timer("Order#o-1", "unpaid", 3600));
+        }
+        // A commit cancels a timer by deleting its row.
+        ["a consumer cancels"] => account.tables.get_mut("timers").unwrap().clear(),
+        ["no timers"] => account.set(BILLING, "TIMERS_TABLE", ""),
+        ["lose answer", request] => account.unanswered = Some(request.to_owned()),
+        ["expect request", part] => assert!(account.requests.iter().any(|one| one.contains(part)), "{part}"),
+        ["expect sent", id] => assert!(account.sent.drain(..).any(|(_, sent)| sent == id)),
         ["long names"] => {
             quarantine(account, 1);
             let (event, function) = (Event::new("e-0", "o-0"), "shop-loyalty_notification");
@@ -52,7 +77,7 @@ fn change(account: &mut Account, words: &[&str]) {
             account.quarantine(function, &event, function);
             account.record(function, "e-0", "resolve as not executed");
         }
-        ["forget requests"] => account.requests.clear(),
+        ["forget requests"] => (account.requests, account.sent) = Default::default(),
         ["fail again"] => account.fails_again = true,
         ["deny", request] => account.denied = vec![request.to_owned()],
         ["delay", request, millis] => {

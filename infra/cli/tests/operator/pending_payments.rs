@@ -64,6 +64,15 @@ pub(crate) async fn the_printed_choice_books_a_pending_payment_without_a_second_
         let choices = Vec::from_iter(shown.lines().filter(|line| line.contains("oncebox quarantine resolve")));
         let (choice, offers_refusal) = (choices[0], !body.is_empty());
         assert!(choice.contains(&format!("--executed --status {status} ")), "{shown}");
+        let read = shown.lines().find(|line| line.ends_with("--body")).unwrap();
+        let printed = String::from_utf8(tool.paste(read, "").stdout).unwrap();
+        let (_, response) = printed.split_once("STORED RESPONSE").unwrap();
+        assert!(response.contains(&status.to_string()) && response.contains(body), "{printed}");
+        let message =
+            |flags: &[&str]| tool.json(&[&["quarantine", "show", order], flags].concat()).1["messages"][0].take();
+        assert_eq!((&message(&[])["response"], &message(&[])["history"][0]["name"]), (&json!(null), &json!("read")));
+        assert_eq!(message(&["--body"])["response"], json!({"status": status, "headers": [], "body": body}));
+
         let json = tool.json(&["trace", order]).1.to_string();
         assert!(!json.contains("--executed"), "{json}");
         let not_executed = tool.run(&["quarantine", "resolve", order, "--not-executed", "--yes"]);

@@ -5,6 +5,7 @@ use oncebox_testing::{item, number, text};
 use oncebox_tests::Stack;
 use serde_json::{Value, json};
 
+use crate::support::account::{Account, Change, DAY, Event, now};
 use crate::support::aws::patient_stack;
 use crate::support::fake::{FUNCTION, FakeAws, page_of};
 use crate::support::rows::{create_account, put, put_all, timer};
@@ -117,6 +118,8 @@ async fn an_operator_lists_fires_and_cancels_timers() {
         json!(actions),
         json!(expected.map(|(verb, name)| format!("timers {verb} 'Order#o-1' {name} --type Reminded")))
     );
+    let states = Vec::from_iter(story["actions"].as_array().unwrap().iter().map(|action| &action["timer"]));
+    assert_eq!(states, ["fired", "cancelled", "fired"]);
 
     // The page has shown a timer that was rescheduled since.
     let site = Site::open(&tool, &["ui", "--allow-writes"]).await;
@@ -134,6 +137,79 @@ async fn an_operator_lists_fires_and_cancels_timers() {
     put_all(&stack.dynamo, stack.name(["tables", "timers"]), many).await;
     let (_, list) = tool.json(&["timers", "list", "--limit", "1000"]);
     assert_eq!((names(&list).len(), &list["has_more"]), (231, &json!(false)));
+}
+
+/// Returns the state that the story gives to a timer which an operator has fired, after `then` has changed the account.
+async fn state_after_firing(searched: &str, then: fn(&mut Account)) -> Value {
+    let mut account = Account::default();
+    account.add_outbox("shop");
+    account.add_consumer("shop", "billing");
+    account.set("shop-billing", "TIMERS_TABLE", "timers");
+    account.put("timers", timer("Order#o-1", "unpaid", 3600));
+    let aws = account.serve().await;
+    assert_eq!(aws.ask("timers fire Order#o-1 --yes").0, 0);
+
+    aws.account().tables.remove("timers");
+    then(&mut aws.account());
+    let (_, story) = aws.ask(&format!("trace {searched}"));
+    assert_eq!(story["actions"][0]["name"], "timers fire 'Order#o-1' unpaid --type Reminded", "{story}");
+    story["actions"][0]["timer"].clone()
+}
+
+/// Adds the timer's event to the outbox, with the extension of stored format 10 if it `can_be_cancelled`.
+fn keep_event(account: &mut Account, can_be_cancelled: bool) {
+    let mut row = Event::new("event-unpaid", "o-1").row();
+    let mut body: Value = serde_json::from_str(row["body"].as_s().unwrap()).unwrap();
+    if can_be_cancelled {
+        let key = ["Order#o-1", "Reminded#unpaid"];
+        let fired = json!({"id": "event-unpaid", "table": ["", "", "timers"], "key": key, "expires": now()});
+        body["firedtimer"] = json!(fired.to_string());
+    }
+    row.insert("body".to_owned(), text(body.to_string()));
+    account.put("shop-outbox", row);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_story_calls_a_timer_cancelled_only_if_the_tables_prove_it() {
+    let cases: [(&str, Change, Value); 8] = [
+        ("o-1", |_| {}, json!("cancelled")),
+        ("Order#o-1", |account| keep_event(account, true), json!("cancelled")),
+        ("Order#o-1", |account| keep_event(account, false), json!("fired")),
+        (
+            "Order#o-1",
+            |account| account.put("timers", item([("pk", text("#claim#event-unpaid")), ("sk", text("claim"))])),
+            json!("fired"),
+        ),
+        (
+            "Order#o-1",
+            |account| {
+                let mut later = timer("Order#o-1", "unpaid", 7200);
+                later.insert("event_id".to_owned(), text("later"));
+                account.put("timers", later);
+            },
+            json!("set_again"),
+        ),
+        ("Invoice#o-1", |account| account.put("timers", timer("Invoice#o-1", "other", 3600)), Value::Null),
+        (
+            "Order#o-1",
+            |account| {
+                _ = account.tables.get_mut("shop-quarantine").unwrap()[0]
+                    .insert("at".to_owned(), number(now() - 91 * DAY))
+            },
+            Value::Null,
+        ),
+        (
+            "Order#o-1",
+            |account| {
+                let format_9 = json!({"SWEEP": "timers", "TIMERS_TABLE": "timers", "OUTBOX_TABLE": "shop-outbox"});
+                account.functions.insert("shop-timers".to_owned(), format_9);
+            },
+            Value::Null,
+        ),
+    ];
+    for (case, (searched, then, expected)) in cases.into_iter().enumerate() {
+        assert_eq!(state_after_firing(searched, then).await, expected, "case {case}");
+    }
 }
 
 /// Returns a system whose only timer was due this many seconds ago, in a table that never ends if `is_large`.

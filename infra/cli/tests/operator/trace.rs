@@ -11,6 +11,7 @@ use axum::http::StatusCode;
 use oncebox_testing::{item, text};
 use serde_json::{Value, json};
 
+use crate::support::account::{Account, Event, topic};
 use crate::support::aws::serve;
 use crate::support::fake::{Call, FakeAws, page_of};
 use crate::support::rows::{kept, number_of, quarantined, recent};
@@ -143,6 +144,30 @@ async fn an_id_is_found_among_many_sources_with_few_requests() {
     assert_eq!(aws.steps("e-1")[1..4], ["c1 applied", "c2 applied", "c3 discarded"]);
     assert_eq!(aws.run(&["quarantine", "show", "e-1"]).status.code(), Some(2));
     assert!(requests.load(Ordering::SeqCst) < 70, "{requests:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_its_row_an_event_is_not_expected_at_a_consumer_that_ignores_it() {
+    let mut account = Account::default();
+    account.add_outbox("shop");
+    for name in ["billing", "mail", "stock", "tenant"] {
+        account.add_consumer("shop", name);
+        let filter = (name == "tenant").then(|| r#"{"data": {"tenant": ["other"]}}"#.to_owned());
+        account.subscribe(&format!("shop-{name}"), &topic("shop")).filter = filter;
+    }
+    account.handlers.extend([("shop-mail".into(), vec!["OrderPaid"]), ("shop-stock".into(), vec!["OrderPlaced"])]);
+    account.quarantine("shop-billing", &Event::new("e-1", "o-1"), "shop-billing");
+
+    let (_, told) = account.serve().await.tell("trace o-1");
+    let unrecorded = Vec::from_iter(
+        told.lines().filter_map(|line| Some(line.split_once("─ ")?.1)).filter(|line| line.contains("no record")),
+    );
+    let [stock, tenant] = unrecorded[..] else { panic!("{told}") };
+    assert!(
+        stock.starts_with("stock no record  no inbox row; it is not known whether api sends it such events"),
+        "{told}"
+    );
+    assert!(tenant.starts_with("tenant no record  it may not receive this event; its type is not enough"), "{told}");
 }
 
 /// Returns a page of a log with one failure of an event of `order-1`.

@@ -56,6 +56,8 @@ pub(crate) struct Account {
     pub(crate) in_flight: usize,
     /// Requests that contain one of these texts are denied.
     pub(crate) denied: Vec<String>,
+    /// Requests that contain this text are carried out, but answered with a server error.
+    pub(crate) unanswered: Option<String>,
     /// Whether a redriven message is back in quarantine before its removal, whose condition is then false.
     pub(crate) fails_again: bool,
     /// Requests that contain this text are answered after this time.
@@ -263,6 +265,7 @@ impl Account {
         }
         answer.is_denied = self.denied.iter().any(|text| request.contains(text));
         answer.delay = self.delayed.iter().filter(|(text, _)| request.contains(text)).map(|(_, delay)| *delay).sum();
+        let is_unanswered = self.unanswered.as_ref().is_some_and(|text| request.contains(text));
         self.requests.push(request);
         if answer.is_denied {
             return;
@@ -285,6 +288,10 @@ impl Account {
             None => self.answer_json(call),
         };
         answer.output = output.unwrap_or(answer.output.take());
+        if is_unanswered {
+            answer.status = Some(StatusCode::INTERNAL_SERVER_ERROR);
+            answer.output = json!(r#"{"__type": "InternalServerError"}"#);
+        }
     }
 
     fn answer_lambda(&mut self, call: &Call) -> Option<Value> {
