@@ -19,6 +19,7 @@ from account_check import network, probes
 from account_check import session as account_session
 from account_check.probes_of_attributes import Escapes
 from account_check.probes_of_behaviour import AfterDemo, FunctionUrl, Transactions
+from account_check.probes_of_dead_letters import DeadLetters
 from account_check.probes_of_lists import Lists
 from account_check.probes_of_updates import Fifo, Filters
 from account_check.report import FILE, Report
@@ -139,7 +140,7 @@ def running(binaries: Path | None, parameters: dict[str, str], variables: list[t
 
     with network.patient(aws), removed_afterwards(aws, stacks, report.cleaned_up, region):
         if names := nested_applications(probed, platform, "the nested applications deploy"):
-            for kind in (probes.Probes, Escapes, Transactions, Lists, FunctionUrl):
+            for kind in (probes.Probes, Escapes, Transactions, Lists, DeadLetters, FunctionUrl):
                 ask(f"the other probes of {kind.__name__} run", kind(aws, names, patience).results)
 
         # The audit matters most, so it comes before the slow updates. They do not depend on it.

@@ -25,6 +25,7 @@ class Transactions(Probes):
     def results(self) -> Iterator[Result]:
         yield "a guard holds while a number, a set, a list and a null are unchanged", self._guard_holds()
         yield "a guard that fails returns the item, at the position of its action", self._guard_fails()
+        yield "a condition with IN compares a boolean", self._one_of()
         yield "an update that only removes creates no item", self._remove_only(in_transaction=False)
         yield "an update that only removes creates no item in a transaction", self._remove_only(in_transaction=True)
         yield "a transaction that is repeated with its token is applied once", self._repeated()
@@ -52,6 +53,23 @@ class Transactions(Probes):
         }
         request = {"TransactItems": [{"Put": self._new_item()}, {"Put": item | guard}]}
         return self._ask({"service": "dynamodb", "operation": "transact_write_items", "request": request})
+
+    def _one_of(self) -> str:
+        """A condition that names several values has this form, whatever their types are."""
+        client, item = self._aws["dynamodb"], self._new_item() | {"Item": _key() | {"paid": {"BOOL": True}}}
+        client.put_item(**item)
+
+        def code(paid: bool) -> str:
+            values = {":boolean": {"BOOL": paid}, ":number": {"N": "7"}}
+            try:
+                client.put_item(**item, ConditionExpression="paid IN (:boolean,:number)", ExpressionAttributeValues=values)
+            except ClientError as error:
+                return str(error.response["Error"]["Code"])
+            return "success"
+
+        equal, other = code(paid=True), code(paid=False)
+        is_right = (equal, other) == ("success", "ConditionalCheckFailedException")
+        return "" if is_right else f"the stored value ended with {equal}, and the other one with {other}"
 
     def _remove_only(self, in_transaction: bool) -> str:
         client, address = self._aws["dynamodb"], {"TableName": self._names.tables["business"], "Key": _key()}

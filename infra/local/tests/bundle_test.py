@@ -19,7 +19,7 @@ from .sign_in import SignIn
 from .unreliable import Unreliable
 
 BUNDLE = ROOT / "target" / "packages" / f"oncebox-check-{VERSION}.zip"
-PROBES = 34
+PROBES = 37
 # Seconds of refused connections after the first request that matches. The longest gap begins while the payment provider is down.
 GAPS = {"^PUT /[^/ ]+/": 10, "Action=CreateStack": 10, "account-0012.*quantity": 60, "/mail/ledger": 10, "GetRecords": 10,
         "Action=DeleteStack": 10}

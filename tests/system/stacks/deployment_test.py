@@ -15,11 +15,13 @@ from pathlib import Path
 from account import PROBES
 from account_check import probes
 from account_check.probes_of_attributes import Escapes
+from account_check.probes_of_dead_letters import DeadLetters
 from bootstrap import LOCAL, TARGET
 from oncebox_dev import stack as stacks
 from oncebox_dev.binaries import Binaries
 from oncebox_dev.clients import clients, depth, invoke
 from oncebox_dev.emulator import Emulator
+from oncebox_dev.stack import Names
 from oncebox_dev.template import Template
 from stack import deploy, remove
 from up import PARAMETERS
@@ -49,6 +51,15 @@ class Deployment(unittest.TestCase):
             probes.run(self.aws, names, patience=0)
         self.assertIn("FAILED  a transaction with another consumer's inbox row is denied: it was allowed", printed.getvalue())
         self.assertEqual([probes.verdict(problem) for _, problem in Escapes(self.aws, names, 0).results()], ["FAILED", "noted"])
+
+    def test_the_probes_of_dead_letters_notice_a_refused_move_and_leave_no_queue(self):
+        aws = clients(self.aws["sqs"].meta.endpoint_url)
+        self.assertEqual([problem for _, problem in DeadLetters(aws, Names("moved"), 60).results()], ["", ""])
+        aws["sqs"].meta.events.register("provide-client-params.*.StartMessageMoveTask", lambda params, **_: params.update(SourceArn="x"))
+        self.assertEqual([probes.verdict(problem) for _, problem in DeadLetters(aws, Names("refused"), 60).results()], ["ok", "FAILED"])
+        for stack in ("moved", "refused"):
+            remove(aws, stack)
+            self.assertEqual(aws["sqs"].list_queues(QueueNamePrefix=stack).get("QueueUrls", []), [])
 
     def test_the_clean_up_continues_after_a_queue_that_is_listed_but_gone_and_after_an_error(self):
         aws = clients(self.aws["sqs"].meta.endpoint_url)

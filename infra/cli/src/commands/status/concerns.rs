@@ -26,6 +26,8 @@ const SLOW_QUEUE_SECONDS: f64 = 900.0;
 /// With this many messages in flight, SQS delivers no more. Messages that wait for a retry count.
 const MAX_IN_FLIGHT: usize = 120_000;
 
+const MOVE_BACK: &str = "check that no foreign queue has sent the dead letters (docs/operations.md#a-dead-letter-queue-has-messages), and send them back";
+
 /// The state of an outbox whose oldest event should have been published.
 pub(crate) const LATE: &str = "late";
 /// The state of a consumer that has messages in quarantine.
@@ -194,7 +196,7 @@ fn dead_letters(consumers: &[Consumer]) -> Vec<Concern> {
         let logs = consumers
             .iter()
             .map(|consumer| Text::step(1, &format!("fix what the log of {} says", consumer.name)) + read_log(consumer));
-        let next = logs.chain([Text::step(2, "send the dead letters back") + move_back]).collect();
+        let next = logs.chain([Text::step(2, MOVE_BACK) + move_back]).collect();
         let text = format!("{} of {names}", count(letters, "dead letter"));
         Concern { needs_person: true, parts, state: "dead letters", finding: text.into(), event_id: None, next }
     };
@@ -298,6 +300,7 @@ mod tests {
         let found = dead_letters(&[("billing", "shared"), ("mail", "own"), ("stock", "shared")].map(consumer));
         let [own, shared] = &found[..] else { panic!("{found:?}") };
         assert!(own.next[1].to_string().ends_with("--source-arn arn:own --destination-arn arn:mail"), "{own:?}");
+        assert!(own.next[1].parts()[0].shown().contains("no foreign queue"), "{own:?}");
         assert!(own.next[0].to_string().starts_with("aws logs tail /aws/lambda/shop-mail --since 1h"), "{own:?}");
         assert!(
             shared.next[2].to_string().ends_with("--source-arn arn:shared") && shared.parts == ["billing", "stock"]
