@@ -25,12 +25,14 @@ PATIENCE_SECONDS = 300  # only against a hang
 COMMAND = [sys.executable, "-c", "from oncebox_dev.cli import main; main()"]
 # It "compiles" src/lib.rs by putting its text into the functions, except for relay and sweeper.
 CARGO = """
-import json, pathlib, sys
+import json, pathlib, sys, time
 target, source = pathlib.Path("target/debug").resolve(), pathlib.Path("src/lib.rs").read_text()
 if sys.argv[1] == "metadata":
     targets = [{"name": each.stem, "kind": ["bin"]} for each in pathlib.Path("src/bin").iterdir()]
     packages = [{"id": "shop", "targets": targets}]
     sys.exit(print(json.dumps({"packages": packages, "workspace_default_members": ["shop"], "target_directory": str(target.parent)})))
+while "--bin=charge-order" in sys.argv and pathlib.Path("slow").exists():
+    time.sleep(0.05)
 if "mistake" in source:
     sys.exit("error: a mistake in src/lib.rs")
 target.mkdir(parents=True, exist_ok=True)
@@ -170,6 +172,14 @@ class Dev(Running):
         self.assertEqual(self.version(), "good")
         self.assertNotIn("outbox", self.load("repaired"))
         self.assertEqual(self.version(), "repaired")
+
+    def test_a_long_build_is_announced_and_its_end_too(self):
+        for end in ("Reloaded charge-order, place-order in", "no function has changed"):
+            (self.folder / "slow").touch()
+            self.save("src/lib.rs", "slow")
+            self.printed("Building")
+            (self.folder / "slow").unlink()
+            self.printed(end)
 
     def test_an_invocation_in_flight_ends_on_the_old_code(self):
         self.load("old")

@@ -29,6 +29,7 @@ from .values.parameters import Overrides
 
 STACK = "oncebox"
 KEEP_DAYS = 7  # so that `oncebox trace` finds published events
+SILENT_SECONDS = 2  # a build that takes longer is announced
 NEEDS_RESTART = "The emulator could not undo the update. Correct the template, and restart `make dev`, which loses the local data."
 MAY_NEED_RESTART = "Correct the template, and save it. If that fails too, restart `make dev`, which loses the local data."
 
@@ -52,6 +53,8 @@ class Project:
         self._template: Template
         self._is_broken = False  # whether the last build has failed
         self._saved_at = 0.0
+        self._is_announced = False  # whether the last build has taken long
+        self._notice: threading.Timer | None = None
         self.names = stack.Names(STACK)
         self.routes: list[Route] = []
 
@@ -73,7 +76,7 @@ class Project:
 
     def reload(self) -> None:
         """Applies what has changed. After a mistake, the previous version goes on."""
-        self._saved_at = time.monotonic()
+        self._saved_at, self._is_announced = time.monotonic(), False
         if self._file.has_changed():
             self._next = None
             _attempt(self._check, "The previous template stays")
@@ -122,17 +125,37 @@ class Project:
             self._compare_handlers()
         if was_broken and not has_reloaded:
             say("The code compiles again, and has not changed.")
+        elif self._is_announced and not has_reloaded:
+            say("The build has ended, and no function has changed.")
 
     def _reload_seed(self) -> None:
         if self._seed and (count := self._seed.load(self._aws, self.names)):
             self._report(f"{count} of the items in {self._seed.file}")
 
     def _report(self, what: str) -> None:
+        if self._notice:
+            self._notice.cancel()  # after this line, it would promise another reload
         say(f"Reloaded {what} in {time.monotonic() - self._saved_at:.1f} s.")
 
     def _install(self, names: list[str], quiet: bool) -> Iterator[str]:
         """Builds the binaries, and yields the name of each one that has changed."""
-        return (name for name, file in self._builder.build(names, quiet) if self._installed.install(name, file))
+        return (name for name, file in self._build(names, quiet) if self._installed.install(name, file))
+
+    def _build(self, names: list[str], quiet: bool) -> Iterator[tuple[str, Path]]:
+        """Says so if a build that prints nothing takes long."""
+
+        def announce() -> None:
+            self._is_announced = True
+            say("Building. What ran before goes on meanwhile.")
+
+        self._notice = threading.Timer(SILENT_SECONDS, announce)
+        self._notice.daemon = True
+        if quiet and self._builder.sources and not self._is_announced:
+            self._notice.start()
+        try:
+            yield from self._builder.build(names, quiet)
+        finally:
+            self._notice.cancel()
 
     def _restart(self, binary: str) -> list[str]:
         """Replaces the code of the functions with this binary, and returns their short names."""
@@ -147,7 +170,7 @@ class Project:
     def _deploy(self, apply: Callable[..., stack.Names], template: Template, quiet: bool) -> None:
         binaries = list(itertools.chain(*template.binaries()))
         # Nothing is installed before all has compiled, because the new code can need the new template.
-        for name, file in list(self._builder.build(binaries, quiet)):
+        for name, file in list(self._build(binaries, quiet)):
             self._installed.install(name, file)
         template.keep_rows(KEEP_DAYS, self._overrides.values)
         self._next = None  # a deployment that fails is not repeated before the template changes
