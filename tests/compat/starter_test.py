@@ -57,7 +57,7 @@ class Starter(unittest.TestCase):
             self.client = pool.submit(self.place_orders, stop := threading.Event())
             try:
                 self.wait_for_orders()
-                # The code comes before the templates, which switch on the new format.
+                # Today's code also starts with the release's templates.
                 deployments = [(release, release, new), (stepped, ROOT, new), (release, release, old), (stepped, ROOT, new)]
                 for deployment in deployments:
                     self.apply(stack.update, *deployment)

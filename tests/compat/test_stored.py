@@ -3,7 +3,7 @@
 import json
 import unittest
 
-from build import artifacts, run
+from build import HERE, OUT, artifacts, compile_file, released, run, today
 from releases import NEWEST
 from stored import open_with, program_of, program_of_today, write
 
@@ -57,6 +57,12 @@ class NewestRelease(unittest.TestCase):
 
     def test_it_opens_what_today_wrote(self):
         self.assertRegex(open_with(self.release, {scenario: self.new[scenario] for scenario in self.old}), PASSED)
+
+    def test_it_fires_and_applies_the_timers_of_emit_at(self):
+        old, kit = (released(NEWEST)[name] for name in ("oncebox", "oncebox-testing"))
+        crates = {name: today()[name] for name in ("oncebox", "oncebox-testing", "serde", "serde_json", "tokio")}
+        flags = ("--test", f"--extern=released={old}", f"--extern=released_testing={kit}", f"-Ldependency={old.parent}")
+        self.assertRegex(run(compile_file(HERE / "unnamed_timers.rs", OUT / "unnamed_timers", crates, *flags)), PASSED)
 
     def test_it_computes_the_same_hashes(self):
         self.assertRegex(run(self.release, "hashes::"), PASSED)

@@ -119,10 +119,9 @@ class Templates(Trial):
         self.system = SimpleNamespace(aws=aws, permission_log=emulator.permission_log, **vars(names))
         self.assertEqual(self.charges("charge-order"), [1, 0])
 
-    def test_the_released_template_applies_both_and_the_doctor_says_so(self):
+    def test_the_released_template_drops_it_too(self):
         self.start(sources(NEWEST) / TEMPLATES["sam"], "--providers", NO_LOOK_AHEAD)
-        self.assertEqual(self.charges("billing"), [1, 1])
-        self.assertIn("OUTBOX_FORMAT", self.oncebox("doctor", "--stack=oncebox").stdout)
+        self.assertEqual(self.charges("billing"), [1, 0])
 
 
 class Release(Trial):

@@ -84,6 +84,11 @@ fn format_9_opens() {
 }
 
 #[test]
+fn format_10_opens() {
+    open_all(frozen("format-10"));
+}
+
+#[test]
 fn the_format_of_today_opens() {
     open_all(write_all());
 }

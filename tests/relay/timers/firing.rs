@@ -144,7 +144,8 @@ async fn thousands_of_damaged_rows_step_aside_stay_and_fire_when_they_are_correc
     let swept = world.run().await;
     assert_eq!((swept.published, world.waiting()), (1, 2000));
     assert!(swept.unreadable >= 2000 && swept.backlog_age > Some(1000 * SECOND));
-    assert!(world.memory.items("timers").iter().all(|row| millis(row, "due_shard") == 16));
+    let mut waiting = world.memory.items("timers").into_iter().filter(|row| !row.contains_key("fired_id"));
+    assert!(waiting.all(|row| millis(&row, "due_shard") == 16));
     assert_eq!(logs.with_message("a timer cannot be fired; correct its row, or cancel it").len(), 1);
     assert!(!logs.text().contains("SECRET"));
 

@@ -92,7 +92,7 @@ impl World {
     }
 
     fn waiting(&self) -> usize {
-        self.memory.items("timers").iter().filter(|row| row.contains_key("due_at")).count()
+        self.memory.items("timers").iter().filter(|row| !row.contains_key("expires_at")).count()
     }
 
     /// Returns the notes of the events in the outbox.
