@@ -57,7 +57,7 @@ struct Script {
 #[derive(Debug)]
 struct Exchange {
     request: reqwest::Request,
-    /// The final response, also if it was lost.
+    /// The final response to a request with a key, also if it was lost.
     answer: Option<Response>,
     is_carried_out: bool,
 }
@@ -257,6 +257,7 @@ impl ScriptedTransport {
         let mut script = self.lock();
         // If `always` has lost a response, the key is carried out but has no answer yet.
         let is_carried_out = succeeds && !script.with_key_of(&request).any(|earlier| earlier.is_carried_out);
+        let answer = answer.filter(|_| script.key_of(&request).is_some());
         script.exchanges.push(Exchange { request, answer, is_carried_out });
         result
     }
