@@ -84,7 +84,7 @@ async fn any_copy_from_event_bridge_redoes_its_event() {
     }
 }
 
-/// A redelivery looks into the inbox first, where the copy's own row points to the lost one.
+/// A redelivery looks into the inbox first.
 #[tokio::test(start_paused = true)]
 async fn a_redelivered_copy_from_event_bridge_redoes_its_lost_event() {
     let mut shop = shop_of_uploads(true);
@@ -104,6 +104,11 @@ async fn the_rows_that_copies_have_left_without_receipts_do_not_stay_lost() {
         shop.send_body(upload(id)).await;
     }
     shop.change_rows(|row| drop(row.remove("oncebox_receipt")));
+    // Up to format 4, a later copy has left such a row under its own key.
+    for mut row in shop.memory.items("inbox") {
+        row.insert("pk".to_owned(), oncebox_testing::text(row["pk"].as_s().unwrap().replace("#b-1", "#b-2")));
+        shop.memory.put_item("inbox", row);
+    }
     shop.restore(&backup).await;
     shop.kept.pop();
     assert_eq!(shop.decide("b-1", accept()).await, []);
