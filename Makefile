@@ -74,6 +74,9 @@ SLOW_TESTS := \
 	any_history_comes_back \
 	applied_once_in_every_month \
 	restores::races:: \
+	write_skew_between_a_route_and \
+	a_phantom_between_two_routes \
+	a_timer_that_is_due_while_messages_are_held_back \
 	system::overlap_tests::
 # Like the demo, `make test` leaves out dynoxide and the CLI's ways to sign in. With ALL=1, it shares the build of the other targets instead.
 CARGO_TEST = cargo test $(TESTS) $(SIMULATIONS:%=--exclude %) $(if $(ALL),,--no-default-features)
@@ -242,7 +245,7 @@ check-page: .local/nextest build browser ## test the page on phone and desktop, 
 
 .PHONY: check-whole
 check-whole: .local/nextest build ## run the whole cases of the tests that compute for minutes, of which CI runs a part
-	WHOLE=1 $(NEXTEST) nextest run $(TESTS) --all-targets -E '$(call any,package,catalog oncebox-sim oncebox-explore) | $(call any,binary,consumer relay docs)'
+	WHOLE=1 $(NEXTEST) nextest run $(TESTS) --all-targets -E '$(call any,package,catalog oncebox-sim oncebox-explore) | $(call any,binary,consumer relay router docs)'
 
 .PHONY: check-shells
 check-shells: ## paste each kind of command that the CLI suggests into interactive zsh and bash

@@ -43,7 +43,7 @@ class Features(unittest.TestCase):
 
     def test_the_demo_shares_its_build_of_the_sdk_with_the_other_targets(self):
         def packages(*options):
-            command = ["cargo", "tree", "--locked", "--workspace", "--edges=normal,build,dev", "--prefix=none", "--format={p} {f}", *options]
+            command = ["cargo", "tree", "--locked", "--workspace", "--prefix=none", "--format={p} {f}", *options]
             return {line.removesuffix(" (*)") for line in subprocess.check_output(command, cwd=ROOT, text=True).splitlines()}
 
         with_other_features = packages("--no-default-features") - packages()

@@ -1,4 +1,4 @@
-//! The bills of docs/figures.md, from measured usage, list prices and the assumptions that the page lists.
+//! The bills of docs/figures.md, from measured usage, list prices and the assumptions in README.md.
 //! `UPDATE_COST=1` writes them into the page.
 
 use crate::usage::{Usage, float};

@@ -238,7 +238,7 @@ fn router() -> Api<()> {
 #[test]
 fn a_router_answers_a_repeat_exactly_if_it_is_the_same_request() {
     let mut seen = BTreeSet::new();
-    for seed in 0..2_000 {
+    for seed in 0..oncebox_tests::case(600, 2_000) {
         let rng = &mut Rng::with_seed(seed);
         let first = Meaning::draw(rng);
         let second = if rng.u8(..3) == 0 { first.clone() } else { first.neighbour(rng) };

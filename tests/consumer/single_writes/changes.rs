@@ -416,7 +416,7 @@ async fn applied_twice(switch: i64) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn a_consumer_can_switch_to_changes_at_any_time() {
-    for seed in 0..2 {
+    for seed in 0..oncebox_tests::case(1, 2) {
         fastrand::seed(seed);
         assert_eq!(applied_twice(4).await, 0, "seed {seed}");
         assert_eq!(applied_twice(0).await, 0, "seed {seed}");

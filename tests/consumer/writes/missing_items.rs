@@ -153,7 +153,9 @@ fn an_early_event_is_applied_later_and_one_for_a_deleted_item_is_quarantined_wit
             .on(move |event: Message<Opened>| async move { Handled::Ok(open(&event.id)) })
             .on(async |event: Message<Spent>| Handled::Ok(Effects::new().apply(debit(&event.id))))
     }
-    given().system().function(billing, Subscription::all()).run(|run| {
+    // Each run retries the last event for two days.
+    let system = || given().system().function(billing, Subscription::all());
+    oncebox_tests::case(system().seeds([0, 1, 100]), system()).run(|run| {
         ["a", "a", "deleted"].into_iter().for_each(|id| run.publish(&Spent { id: id.into() }));
         run.wait(std::time::Duration::from_secs(5));
         run.publish(&Opened { id: "a".into() });
