@@ -194,6 +194,21 @@ class Rules(unittest.TestCase):
         variables["ROUTES"] = '{"Order":["https://sqs.eu-central-1.amazonaws.com/123456789012/orders"]}'
         self.one("without MaximumRetryAttempts")
 
+    def test_a_fifo_default_route_beside_the_fifo_route_of_another_relay(self):
+        def problems(first, second):
+            self.read("fifo.yaml")
+            resources = self.template["Resources"]
+            resources["SecondRelay"] = copy.deepcopy(resources["OutboxRelayFunction"])
+            for name, routes in (("OutboxRelayFunction", first), ("SecondRelay", second)):
+                self.properties(name)["Environment"]["Variables"]["ROUTES"] = {"Fn::Sub": json.dumps(routes)}
+            return [each for each in check(self.template) if 'instead of "*"' in each]
+
+        fifo, standard = ["${OrdersTopic}"], ["https://sqs.eu-central-1.amazonaws.com/123456789012/audit"]
+        self.assertEqual(len(problems({"*": fifo}, {"Payment": fifo})), 1)
+        self.assertEqual(len(problems({"Payment": fifo}, {"*": standard + fifo})), 1)
+        self.assertEqual(problems({"*": fifo}, {"Payment": standard}), [])
+        self.assertEqual(problems({"*": standard, "Order": fifo}, {"Payment": fifo}), [])
+
     def test_a_stream_without_a_failure_queue(self):
         del self.event("OutboxRelayFunction", "Rows")["DestinationConfig"]
         self.one("OnFailure")

@@ -336,6 +336,11 @@ export class Outbox extends Construct {
       const loss = 'and the first relay that publishes an event deletes its row; give each event one relay';
       yield { error: `${other.node.path} has the same table and routes for the same events, ${loss}` };
     }
+    const robbed = all.find((each) => each instanceof Outbox && each !== this && this.takesFifoEventsOf(each));
+    if (robbed) {
+      const loss = "and their own destinations never get them; name the routes instead of '*'";
+      yield { error: `the FIFO route '*' also takes the FIFO events of ${robbed.node.path}, which has the same table, ${loss}` };
+    }
   }
 
   private *sizeProblems(consumers: Consumer[]): Iterable<Problem> {
@@ -359,6 +364,13 @@ export class Outbox extends Construct {
   private sharesEventsWith(other: Outbox): boolean {
     const includes = (general: string) => Object.keys(other.routes).some((name) => `${name}/`.startsWith(`${general}/`));
     return other.table === this.table && Object.keys(this.routes).some(includes);
+  }
+
+  /** Every relay gets every head, and takes the rows from it for which it has a FIFO route. */
+  private takesFifoEventsOf(other: Outbox): boolean {
+    const defaults = Object.entries(this.routes).flatMap(([name, list]) => (name.trim().startsWith('*') ? list : []));
+    const hasFifoDefault = defaults.map(destination).some(isFifo);
+    return other.table === this.table && hasFifoDefault && other.destinations().some(isFifo);
   }
 
   /** A number that only the deployment knows looks negative, and counts as one that keeps rows. */

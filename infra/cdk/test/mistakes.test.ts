@@ -93,6 +93,20 @@ test('what loses events fails the synthesis', () => {
   }
 });
 
+test('a FIFO default route beside the FIFO route of another relay fails the synthesis', () => {
+  const errors = (isDefaultFifo: boolean, isOtherFifo: boolean): string => {
+    const stack = new Stack(new App(), 'Shop');
+    const [table, code] = [createTable(stack, cases.system, dynamodb.Table, 'outbox'), lambda.Code.fromCfnParameters()];
+    const outbox = (id: string, route: string, fifo: boolean) => {
+      const routes = { [route]: [new sns.Topic(stack, `${id}Topic`, { fifo })] };
+      return new Outbox(stack, id, { ...OPEN_OUTBOX, relay: code, sweeper: code, routes, table });
+    };
+    return [outbox('Rest', '*', isDefaultFifo), outbox('Payments', 'Payment', isOtherFifo)].flatMap(({ node }) => node.validate()).join();
+  };
+  match(errors(true, true), /FIFO events of Shop\/Payments.*name the routes/);
+  equal(errors(true, false) + errors(false, true), '');
+});
+
 for (const kind of [dynamodb.Table, dynamodb.TableV2]) {
   for (const [name, change] of Object.entries<object>(cases.correct)) {
     test(`${name} passes with ${kind.name}`, () => equal(problems(change, kind), ''));

@@ -55,7 +55,7 @@ def stream(system: System) -> Problems:
         has_heads = any(has_format_10(system, name) for name, _ in system.functions())
         if has_heads and has_fifo_route(system, function) and not passes_heads(system, properties.get("FilterCriteria")):
             yield (*path, "FilterCriteria"), (
-                "this filter does not let every head through, so the events of FIFO destinations wait for the sweeper, and can "
+                "this filter does not let every head through, so the events of FIFO destinations wait a day for the sweeper, and can "
                 f"lose their order; add the pattern {HEADS_PATTERN}"
             )
     for name, properties in system.all_tables():
@@ -115,8 +115,11 @@ def fifo_order(system: System) -> Problems:
 
 
 def has_fifo_route(system: System, function: str) -> bool:
-    routes = re.findall(r"[\w./]+", json.dumps(system.value(system.settings(function).get("ROUTES"))))
-    return any(each.endswith(".fifo") or system.is_fifo({"Ref": each}) for each in routes)
+    return names_fifo(system, json.dumps(system.value(system.settings(function).get("ROUTES"))))
+
+
+def names_fifo(system: System, routes: str) -> bool:
+    return any(each.endswith(".fifo") or system.is_fifo({"Ref": each}) for each in re.findall(r"[\w./]+", routes))
 
 
 def has_format_10(system: System, function: str) -> bool:

@@ -4,6 +4,7 @@ import itertools
 import re
 from collections.abc import Iterator
 
+from .mappings import has_fifo_route, names_fifo
 from .nested import as_text
 from .rule import Problems, rule
 from .system import System
@@ -36,6 +37,12 @@ def publisher_settings(system: System) -> Problems:
                 yield (other, "Properties", "Environment", "Variables"), (
                     f"{relay} has ROUTES for the same events, and the first relay that publishes an event deletes its row; give each "
                     "event one relay, with all of its destinations"
+                )
+        for relay, other in itertools.permutations(relays, 2):
+            if has_fifo_route(system, other) and _has_fifo_default(system, relay):
+                yield (relay, "Properties", "Environment", "Variables"), (
+                    f'the FIFO route "*" also takes the FIFO events of {other}, whatever the filter says, and their own destinations '
+                    'never get them; name the routes in ROUTES instead of "*"'
                 )
 
 
@@ -81,6 +88,11 @@ def _relays_by_outbox(system: System) -> dict[str, list[str]]:
 
 def routes_of(system: System, function: str) -> str:
     return as_text(system.value(system.settings(function).get("ROUTES")))
+
+
+def _has_fifo_default(system: System, function: str) -> bool:
+    default = re.search(r'"\s*\*\s*(?:/\s*\*\s*)?"\s*:\s*\[([^\]]*)', routes_of(system, function))
+    return default is not None and names_fifo(system, default[1])
 
 
 def _words(system: System, function: str) -> list[str]:

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use oncebox::outbox::{Destination, Routes};
 use serde_json::Value;
 
 use super::doctor::Doctor;
@@ -11,6 +12,8 @@ use crate::deployment::facts::Table;
 use crate::deployment::queue;
 use crate::deployment::system::{Function, Mapping, Setting};
 use crate::shell::Command;
+
+const WAIT_FOR_SWEEPER: &str = "events wait 5 minutes for the sweeper, or a day for a FIFO destination";
 
 impl<'a> Doctor<'a> {
     pub(super) fn check_outbox(&mut self, outbox: &str) {
@@ -64,7 +67,7 @@ impl<'a> Doctor<'a> {
                 "stream-view",
                 outbox,
                 "its stream does not contain new items",
-                "events wait 5 minutes for the sweeper, or for ever without one",
+                "events wait 5 minutes for the sweeper, a day for a FIFO destination, or for ever without a sweeper",
                 "set StreamViewType to NEW_IMAGE",
             );
         } else if relays.is_empty() {
@@ -72,7 +75,7 @@ impl<'a> Doctor<'a> {
                 "relay",
                 outbox,
                 "no function reads its stream",
-                "events wait 5 minutes for the sweeper, or for ever without one",
+                "events wait 5 minutes for the sweeper, a day for a FIFO destination, or for ever without a sweeper",
                 "start the relay from the table's stream (AWS::Lambda::EventSourceMapping)",
             );
         }
@@ -85,7 +88,7 @@ impl<'a> Doctor<'a> {
                 "old-stream",
                 &relay.name,
                 format!("it reads an old stream of the table {outbox}, which gets no new rows"),
-                "events wait 5 minutes for the sweeper",
+                WAIT_FOR_SWEEPER,
                 "set EventSourceArn of its event source mapping to the table's StreamArn",
             );
         }
@@ -100,6 +103,17 @@ impl<'a> Doctor<'a> {
                     format!("{} and {} have routes for the same events in ROUTES", other.name, relay.name),
                     "an event is lost for one of them, because the first one that publishes it deletes its row",
                     "give each event one relay, with all destinations of the event",
+                );
+            }
+            // Every relay gets every head, and takes the rows from it for which it has a FIFO route.
+            let mut others = relays.iter().filter(|other| other.name != relay.name && has_fifo_default(relay));
+            if let Some(other) = others.find(|other| other.has_fifo_route()) {
+                self.report(
+                    "shared-events",
+                    outbox,
+                    format!("{} has the FIFO route \"*\", and {} has a FIFO route too", relay.name, other.name),
+                    "the first one also publishes the FIFO events of the second, whose own destinations never get them",
+                    "name the routes in ROUTES instead of \"*\"",
                 );
             }
         }
@@ -192,7 +206,7 @@ impl<'a> Doctor<'a> {
                 "relay-paused",
                 name,
                 "its event source mapping is disabled",
-                "events wait 5 minutes for the sweeper",
+                WAIT_FOR_SWEEPER,
                 Command::aws("lambda update-event-source-mapping --enabled").option("uuid", &mapping.id),
             );
         }
@@ -272,7 +286,7 @@ impl<'a> Doctor<'a> {
                 "stream-filter-pattern",
                 name,
                 "the filter of its event source mapping lets no INSERT record through",
-                "events wait 5 minutes for the sweeper",
+                WAIT_FOR_SWEEPER,
                 r#"use the pattern {"eventName":["INSERT"]}"#,
             );
         }
@@ -284,7 +298,7 @@ impl<'a> Doctor<'a> {
                 "stream-filter-pattern",
                 name,
                 "the filter of its event source mapping does not let every head through",
-                "the events of FIFO destinations wait 5 minutes for the sweeper, and can lose their order",
+                "the events of FIFO destinations wait a day for the sweeper, and can lose their order",
                 format!("add the pattern {}", heads_pattern()),
             );
         }
@@ -293,6 +307,11 @@ impl<'a> Doctor<'a> {
 
 /// Returns whether the routes of two relays match the same events. A default route is compared only with another one,
 /// because the stream's filter can leave it the events without a route of their own.
+fn has_fifo_default(relay: &Function) -> bool {
+    let routes = relay.setting(Setting::Routes).and_then(|routes| routes.parse::<Routes>().ok());
+    routes.is_some_and(|routes| routes.destinations("*", "").iter().any(Destination::is_fifo))
+}
+
 fn share_events(one: &Function, other: &Function) -> bool {
     let names = |relay: &Function| -> Vec<String> {
         let routes = relay.setting(Setting::Routes).and_then(|json| serde_json::from_str::<Value>(json).ok());

@@ -163,6 +163,24 @@ fn two_relays_must_not_publish_the_same_events() {
 }
 
 #[test]
+fn a_fifo_default_route_must_not_stand_beside_the_fifo_route_of_another_relay() {
+    let shares = |first: serde_json::Value, second: serde_json::Value| {
+        let mut facts = good();
+        let mut relay = facts.system.functions[1].clone();
+        relay.name = "second-relay".to_owned();
+        relay.settings.insert("ROUTES".into(), second.to_string());
+        facts.system.functions[1].settings.insert("ROUTES".into(), first.to_string());
+        facts.system.functions.push(relay);
+        checks(&facts).contains(&"shared-events")
+    };
+    let (fifo, standard) = ("arn:aws:sns:r:1:orders.fifo", "arn:aws:sns:r:1:orders");
+    assert!(shares(json!({"*": [fifo]}), json!({"Payment": [fifo]})));
+    assert!(shares(json!({"Payment": [fifo]}), json!({"*": [standard, fifo]})));
+    assert!(!shares(json!({"*": [fifo]}), json!({"Payment": [standard]})));
+    assert!(!shares(json!({"*": [standard], "Order": [fifo]}), json!({"Payment": [fifo]})));
+}
+
+#[test]
 fn a_queue_can_get_its_events_from_another_system() {
     let mut facts = good();
     facts.subscriptions.all.clear();
