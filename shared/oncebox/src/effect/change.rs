@@ -12,7 +12,7 @@ use super::item_update::ItemUpdate;
 use super::outgoing::Outgoing;
 use crate::dynamodb::{Item, NotAnItem, to_item};
 use crate::event::{Emit, Event};
-use crate::planner::ConditionalWrite;
+use crate::store::ConditionalWrite;
 use crate::store::attributes::UpdateExpression;
 use crate::store::{Checksum, Footprint, item_bytes};
 use crate::table::Orderings;

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use crate::dynamodb::Item;
 use crate::event::Envelope;
-use crate::planner::ConditionalWrite;
+use crate::store::ConditionalWrite;
 use crate::store::attributes::Attributes;
 use crate::store::{Checksum, Footprint};
 

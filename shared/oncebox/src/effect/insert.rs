@@ -3,7 +3,7 @@ use aws_sdk_dynamodb::types::Put;
 use super::conditional::{ConditionalEffect, EVENT_RESTORE_SPAN, Existing, Writer};
 use crate::dynamodb::Item;
 use crate::inbox::format1::{self, BodyHash};
-use crate::planner::ConditionalWrite;
+use crate::store::ConditionalWrite;
 use crate::store::attributes::{Attributes, number, string};
 use crate::store::{Checksum, Footprint};
 

@@ -5,7 +5,7 @@ use super::conditional::{ConditionalEffect, Existing, Gap, Writer};
 use super::versioned::{Expect, VersionedWrite};
 use crate::dynamodb::{Item, NotAnItem, to_item};
 use crate::mistakes::Mistake;
-use crate::planner::ConditionalWrite;
+use crate::store::ConditionalWrite;
 use crate::store::{Checksum, Footprint};
 use crate::table::Outline;
 use crate::telemetry::redacted_name;

@@ -10,7 +10,7 @@ use super::conditional::{EVENT_RESTORE_SPAN, Existing, Writer};
 use super::item_update::ItemUpdate;
 use crate::dynamodb::Item;
 use crate::inbox::format1;
-use crate::planner::ConditionalWrite;
+use crate::store::ConditionalWrite;
 use crate::store::Footprint;
 use crate::store::attributes::{Attributes, UpdateExpression, number, string};
 

@@ -17,7 +17,8 @@ use crate::dynamodb::{Item, WriteError};
 use crate::effect::{AppliedIds, Change, ChangeOnce, ConditionalEffect, Effects, Existing, Outgoing, Writer};
 use crate::event::{Envelope, short_hash};
 use crate::inbox::TransactionFailure;
-use crate::planner::{ConditionalWrite, FIRST_WRITE, INBOX_ROW, PendingCommit};
+use crate::planner::{FIRST_WRITE, INBOX_ROW, PendingCommit};
+use crate::store::ConditionalWrite;
 use crate::store::FailedWrite;
 use crate::sync::lock;
 

@@ -118,5 +118,4 @@ mod wakes;
 
 pub(crate) use commit::{FIRST_WRITE, INBOX_ROW, PendingCommit};
 pub(crate) use coordinator::{Coordinator, NotCommitted, Turn};
-pub(crate) use send::ConditionalWrite;
 pub(crate) use state::{LaterRounds, Place};

@@ -4,13 +4,14 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
-use aws_sdk_dynamodb::types::{Put, TransactWriteItem, Update};
+use aws_sdk_dynamodb::types::TransactWriteItem;
 use jiff::Timestamp;
 
 use super::explain::Failure;
 use super::group::Group;
 use super::state::ClosedGroup;
 use crate::database::Database;
+use crate::store::ConditionalWrite;
 use crate::store::WriteError;
 use crate::store::attempts::{FEW_REFUSALS, FailedWrite, Limit};
 use crate::table::Renewals;
@@ -19,21 +20,6 @@ use crate::time::Deadline;
 const FEW_ATTEMPTS: Limit = Limit { certain: FEW_REFUSALS, unknown: 6 };
 /// For an item that has just refused every attempt of another event.
 const ONE_ATTEMPT: Limit = Limit { certain: 1, ..FEW_ATTEMPTS };
-
-#[derive(Debug, Clone)]
-pub(crate) enum ConditionalWrite {
-    Put(Put),
-    Update(Update),
-}
-
-impl From<ConditionalWrite> for TransactWriteItem {
-    fn from(write: ConditionalWrite) -> Self {
-        match write {
-            ConditionalWrite::Put(put) => Self::builder().put(put).build(),
-            ConditionalWrite::Update(update) => Self::builder().update(update).build(),
-        }
-    }
-}
 
 /// One version of a group's transaction. Versions differ in their times, and DynamoDB refuses a token whose actions have
 /// changed, so each version has a token of its own.
