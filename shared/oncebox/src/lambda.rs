@@ -10,7 +10,7 @@ use lambda_runtime::{Context, Diagnostic, LambdaEvent, service_fn};
 use serde_json::value::RawValue;
 
 use crate::dynamodb::Database;
-use crate::store::place::note_function;
+use crate::dynamodb::store::place::note_function;
 use crate::telemetry::IN_INVOCATION;
 use crate::time::Deadline;
 

@@ -10,7 +10,7 @@ use crate::audit::{integer, string};
 use crate::world::TIMERS;
 
 /// The library's estimate of an item's size, which is not public.
-#[path = "../../../shared/oncebox/src/store/limits.rs"]
+#[path = "../../../shared/oncebox/src/dynamodb/store/limits.rs"]
 #[expect(dead_code, reason = "the rest checks transactions")]
 mod limits;
 

@@ -10,7 +10,7 @@ use aws_smithy_runtime_api::client::orchestrator::HttpRequest;
 use aws_smithy_runtime_api::client::result::ConnectorError;
 use serde_json::Value;
 
-use crate::guard::Run;
+use crate::dynamodb::guard::Run;
 
 /// Returns a client that refuses writes while a handler or closure is polled, and otherwise only forwards.
 pub(crate) fn refused_in_handlers(client: SharedHttpClient) -> SharedHttpClient {

@@ -13,11 +13,11 @@ use super::plan::{CallResult, CallSender, Idempotency, MAX_RESPONSE, OnUnknown, 
 use super::request::Request;
 use super::response::Response;
 use super::sdk_requests::SentRequests;
+use crate::dynamodb::guard::Run;
 use crate::effect::error::HandlerError;
 use crate::effect::{Effects, Reads};
 use crate::engine::Verdict;
 use crate::event::inspect;
-use crate::guard::Run;
 
 /// Stored in place of the header of the idempotency key, which only the client knows.
 const KEY_HEADER: &str = "(set by the client)";

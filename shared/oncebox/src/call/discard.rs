@@ -3,10 +3,10 @@
 use aws_sdk_dynamodb::types::TransactWriteItem;
 
 use super::pending::PendingCall;
+use crate::dynamodb::store::attributes::UpdateExpression;
 use crate::engine::Committer;
 use crate::event::Envelope;
 use crate::quarantine::final_discard::{Call, Cause, Refusal};
-use crate::store::attributes::UpdateExpression;
 use crate::telemetry::redacted_message;
 
 /// Returns the event's call, and the action that ends it. The action fails if a call was started or changed after this read, so

@@ -27,12 +27,12 @@ use reqwest::Method;
 
 use super::request::Request;
 use super::response::{KeptHeaders, Response};
+use crate::dynamodb::store::attributes::{Attributes, UpdateExpression, number, string, strings};
 use crate::dynamodb::{CancelCode, Database, Item, StoreError, WriteError};
 use crate::event::{Envelope, is_other_content};
 use crate::inbox::format1::{self, StoredCall};
 use crate::quarantine::table::{Entry, Quarantine, QuarantineError};
 use crate::quarantine::{QuarantinedMessage, Reason, truncate};
-use crate::store::attributes::{Attributes, UpdateExpression, number, string, strings};
 use crate::time::Deadline;
 
 /// Bytes of the last error that are kept.

@@ -8,13 +8,13 @@ use super::calls::{Calls, Mode};
 use super::handler::{Handlers, PreparedHandler, SingleWrite, Work};
 use super::unhandled::Unhandled;
 use crate::decode::Decoders;
+use crate::dynamodb::store::sharing_reads;
 use crate::effect::error::HandlerError;
 use crate::engine::{Attempt, Committer, Delivery, InboxLookup, MAX_INVOCATION, MessageAction, Verdict};
 use crate::event::{Envelope, Malformed};
 use crate::inbox::{RaisedWindow, Retention, too_old};
 use crate::mistakes::Stop;
 use crate::quarantine::table::Quarantine;
-use crate::store::sharing_reads;
 use crate::time::Deadline;
 
 pub(super) struct Processor {

@@ -5,8 +5,8 @@ use futures::future::{join, join_all};
 use super::apply::Processor;
 use super::groups::BatchEntry;
 use super::invocation::{Invocation, Lookup};
+use crate::dynamodb::store::sharing_reads;
 use crate::engine::InboxLookup;
-use crate::store::sharing_reads;
 use crate::sync::lock;
 
 impl Processor {

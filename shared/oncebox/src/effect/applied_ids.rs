@@ -22,8 +22,8 @@ use jiff::tz::TimeZone;
 use super::conditional::Writer;
 use super::item_update::ItemUpdate;
 use crate::dynamodb::Item;
+use crate::dynamodb::store::attributes::{Attributes, UpdateExpression, number};
 use crate::event::{Envelope, short_hash};
-use crate::store::attributes::{Attributes, UpdateExpression, number};
 use crate::sync::lock;
 
 /// Begins the attributes in which an item remembers events: `applied_by_{consumer}_{year}_{month}`.

@@ -10,12 +10,12 @@ use super::conditional::{ConditionalEffect, Existing, WriteKind, Writer};
 use super::due::Due;
 use super::item_update::ItemUpdate;
 use super::outgoing::Outgoing;
+use crate::dynamodb::store::ConditionalWrite;
+use crate::dynamodb::store::attributes::UpdateExpression;
+use crate::dynamodb::store::{Checksum, Footprint, item_bytes};
+use crate::dynamodb::table::Orderings;
 use crate::dynamodb::{Item, NotAnItem, to_item};
 use crate::event::{Emit, Event};
-use crate::store::ConditionalWrite;
-use crate::store::attributes::UpdateExpression;
-use crate::store::{Checksum, Footprint, item_bytes};
-use crate::table::Orderings;
 
 /// The size from which a busy item gets no more ids, because inbox rows remember its events.
 const MAX_BYTES_WITH_INBOX: usize = 32 * 1024;

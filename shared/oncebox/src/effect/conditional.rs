@@ -3,10 +3,10 @@ use std::fmt::Debug;
 use jiff::Timestamp;
 
 use crate::dynamodb::Item;
+use crate::dynamodb::store::ConditionalWrite;
+use crate::dynamodb::store::attributes::Attributes;
+use crate::dynamodb::store::{Checksum, Footprint};
 use crate::event::Envelope;
-use crate::store::ConditionalWrite;
-use crate::store::attributes::Attributes;
-use crate::store::{Checksum, Footprint};
 
 /// Where an insert or an upsert keeps its [`restore_mark`](Writer::restore_mark).
 pub(super) const EVENT_RESTORE_SPAN: &str = "event_restore_span";
@@ -96,8 +96,8 @@ pub(crate) struct Gap {
 pub(crate) mod samples {
     use super::Writer;
     use crate::dynamodb::Item;
+    use crate::dynamodb::store::attributes::strings;
     use crate::event::Envelope;
-    use crate::store::attributes::strings;
 
     pub(crate) fn event(id: &str, data: &str) -> Envelope {
         let body = format!(r#"{{"specversion":"1.0","id":"{id}","source":"/test","type":"Tested","data":{data}}}"#);

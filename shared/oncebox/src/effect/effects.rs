@@ -5,8 +5,8 @@ use aws_sdk_dynamodb::types::{TransactWriteItem, Update};
 use super::due::Due;
 use super::outgoing::Outgoing;
 use crate::dynamodb::Write;
+use crate::dynamodb::table::{Action, Actions};
 use crate::event::{Emit, Event};
-use crate::table::{Action, Actions};
 
 /// Writes and events that the consumer commits together with the inbox key, in one transaction.
 ///

@@ -2,9 +2,9 @@ use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
+use crate::dynamodb::store::CONFLICT;
+use crate::dynamodb::table::INVALID_TOKEN;
 use crate::dynamodb::{StoreError, WriteError};
-use crate::store::CONFLICT;
-use crate::table::INVALID_TOKEN;
 use crate::telemetry::redacted_message;
 
 /// The error of a handler, which is temporary unless it is created with [`permanent`](Self::permanent) or caused by

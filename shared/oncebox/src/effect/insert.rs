@@ -2,10 +2,10 @@ use aws_sdk_dynamodb::types::Put;
 
 use super::conditional::{ConditionalEffect, EVENT_RESTORE_SPAN, Existing, Writer};
 use crate::dynamodb::Item;
+use crate::dynamodb::store::ConditionalWrite;
+use crate::dynamodb::store::attributes::{Attributes, number, string};
+use crate::dynamodb::store::{Checksum, Footprint};
 use crate::inbox::format1::{self, BodyHash};
-use crate::store::ConditionalWrite;
-use crate::store::attributes::{Attributes, number, string};
-use crate::store::{Checksum, Footprint};
 
 /// The key of the event that inserted the item.
 const INSERTED_BY: &str = "inserted_by";

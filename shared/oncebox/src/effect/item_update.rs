@@ -3,9 +3,9 @@ use std::borrow::Cow;
 use aws_sdk_dynamodb::types::AttributeValue;
 
 use crate::dynamodb::Item;
-use crate::store::attributes::UpdateExpression;
-use crate::store::{Checksum, Footprint};
-use crate::table::{Written, check_attribute_name};
+use crate::dynamodb::store::attributes::UpdateExpression;
+use crate::dynamodb::store::{Checksum, Footprint};
+use crate::dynamodb::table::{Written, check_attribute_name};
 
 /// The key of an item, and the attributes that a handler sets or adds to.
 #[derive(Clone, derive_more::Debug)]

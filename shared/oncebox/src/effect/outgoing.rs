@@ -3,8 +3,8 @@
 use std::fmt::Display;
 
 use super::due::Due;
+use crate::dynamodb::store::Checksum;
 use crate::event::{Emit, Event};
-use crate::store::Checksum;
 
 /// The events that one commit emits, and the timers that it changes.
 #[derive(Debug, Default)]

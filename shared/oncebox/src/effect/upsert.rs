@@ -3,11 +3,11 @@ use serde::Serialize;
 
 use super::conditional::{ConditionalEffect, Existing, Gap, Writer};
 use super::versioned::{Expect, VersionedWrite};
+use crate::dynamodb::store::ConditionalWrite;
+use crate::dynamodb::store::{Checksum, Footprint};
+use crate::dynamodb::table::Outline;
 use crate::dynamodb::{Item, NotAnItem, to_item};
 use crate::mistakes::Mistake;
-use crate::store::ConditionalWrite;
-use crate::store::{Checksum, Footprint};
-use crate::table::Outline;
 use crate::telemetry::redacted_name;
 
 /// Writes the state of one item if its version is newer.
@@ -262,9 +262,9 @@ impl ConditionalEffect for UpsertNext {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::dynamodb::store::attributes::{number, string};
     use crate::effect::samples::{billing, event, key};
     use crate::effect::versioned::{EVENT_HASH, EVENT_ID, VERSION};
-    use crate::store::attributes::{number, string};
 
     fn versioned(version: u64, id: &str) -> Item {
         let event_id = string(event(id, "{}").key());

@@ -9,10 +9,10 @@ use jiff::Timestamp;
 use super::conditional::{EVENT_RESTORE_SPAN, Existing, Writer};
 use super::item_update::ItemUpdate;
 use crate::dynamodb::Item;
+use crate::dynamodb::store::ConditionalWrite;
+use crate::dynamodb::store::Footprint;
+use crate::dynamodb::store::attributes::{Attributes, UpdateExpression, number, string};
 use crate::inbox::format1;
-use crate::store::ConditionalWrite;
-use crate::store::Footprint;
-use crate::store::attributes::{Attributes, UpdateExpression, number, string};
 
 /// The version, or sequence, of the event that was applied last.
 pub(super) const VERSION: &str = "version";

@@ -21,9 +21,9 @@ use aws_sdk_dynamodb::types::TransactWriteItem;
 
 use super::Verdict;
 use crate::dynamodb::Item;
+use crate::dynamodb::store::Address;
 use crate::effect::Outgoing;
 use crate::outbox::fired::{Condition, FiredTimer};
-use crate::store::Address;
 
 /// What a delivery knows about the timer that has fired its event.
 #[derive(Debug, Clone)]

@@ -6,13 +6,13 @@ use super::attempt::{Attempt, explain_failure, invalid_action, stale};
 use super::fingerprint::Fingerprint;
 use super::{Committer, Delivery, Verdict, unless_stopped};
 use crate::dynamodb::WriteError;
+use crate::dynamodb::guard::Seen;
+use crate::dynamodb::store::Address;
+use crate::dynamodb::table::{Consequence, Intent};
 use crate::effect::{ConditionalEffect, Effects, OnConditionFailed};
-use crate::guard::Seen;
 use crate::inbox::TransactionFailure;
 use crate::mistakes::Mistake;
 use crate::planner::{FIRST_WRITE, INBOX_ROW, PendingCommit};
-use crate::store::Address;
-use crate::table::{Consequence, Intent};
 
 pub(super) const NO_INBOX: &str = "the consumer has no inbox table; set INBOX_TABLE";
 

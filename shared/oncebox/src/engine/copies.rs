@@ -13,10 +13,10 @@ use std::sync::Arc;
 
 use super::{Committer, Delivery, MessageAction, Verdict};
 use crate::dynamodb::Item;
+use crate::dynamodb::store::attributes::{Attributes, string};
 use crate::event::{BusCopy, Envelope};
 use crate::inbox::row::FIRST_KEY;
 use crate::inbox::{InboxKey, Receipt};
-use crate::store::attributes::{Attributes, string};
 
 /// What the inbox says about one copy.
 enum Standing {

@@ -9,9 +9,9 @@ use jiff::Timestamp;
 
 use super::{Attempt, Decision, ReceiptNotes, RecordTrace, Verdict, unless_stopped};
 use crate::dynamodb::Database;
+use crate::dynamodb::guard::read_log;
 use crate::effect::Reads;
 use crate::event::Envelope;
-use crate::guard::read_log;
 use crate::inbox::Loss;
 use crate::mistakes::{Mistake, Stop};
 use crate::outbox::Row;

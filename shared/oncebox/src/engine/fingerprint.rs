@@ -6,11 +6,11 @@ use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem, Update};
 use bigdecimal::BigDecimal;
 
 use crate::dynamodb::Item;
+use crate::dynamodb::guard::{Seen, Sighting};
+use crate::dynamodb::store::schema::LAST_ROWS;
+use crate::dynamodb::store::tokens::{clause_of, is_word};
+use crate::dynamodb::store::{Address, Checksum, ItemId};
 use crate::effect::{ConditionalEffect, is_dated_marker};
-use crate::guard::{Seen, Sighting};
-use crate::store::schema::LAST_ROWS;
-use crate::store::tokens::{clause_of, is_word};
-use crate::store::{Address, Checksum, ItemId};
 
 /// DynamoDB refuses a number with a larger exponent, whose subtraction could take very long.
 const MAX_SCALE: u64 = 200;
@@ -123,10 +123,10 @@ mod tests {
     use aws_sdk_dynamodb::types::Put;
 
     use super::*;
-    use crate::guard::View;
-    use crate::store::attributes::{number, strings};
-    use crate::store::item_id::COMPARISONS;
-    use crate::table::{Action, Actions, Table};
+    use crate::dynamodb::guard::View;
+    use crate::dynamodb::store::attributes::{number, strings};
+    use crate::dynamodb::store::item_id::COMPARISONS;
+    use crate::dynamodb::table::{Action, Actions, Table};
 
     fn checksum(expression: &str) -> Checksum {
         let update = Update::builder().table_name("t").set_key(Some(strings([("id", "a")])));

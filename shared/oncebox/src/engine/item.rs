@@ -13,13 +13,13 @@ use aws_sdk_dynamodb::types::{ReturnValuesOnConditionCheckFailure, TransactWrite
 use super::attempt::{Attempt, explain_failure, permanent, rejected, stale};
 use super::fingerprint::Fingerprint;
 use super::{Committer, Delivery, Verdict};
+use crate::dynamodb::store::ConditionalWrite;
+use crate::dynamodb::store::FailedWrite;
 use crate::dynamodb::{Item, WriteError};
 use crate::effect::{AppliedIds, Change, ChangeOnce, ConditionalEffect, Effects, Existing, Outgoing, Writer};
 use crate::event::{Envelope, short_hash};
 use crate::inbox::TransactionFailure;
 use crate::planner::{FIRST_WRITE, INBOX_ROW, PendingCommit};
-use crate::store::ConditionalWrite;
-use crate::store::FailedWrite;
 use crate::sync::lock;
 
 impl Committer {

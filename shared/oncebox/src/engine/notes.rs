@@ -9,13 +9,13 @@ use jiff::Timestamp;
 use super::claim::Claim;
 use super::wait::{Comparison, Obstacle};
 use crate::dynamodb::Item;
+use crate::dynamodb::guard::Seen;
+use crate::dynamodb::store::tokens::{clause_of, words};
+use crate::dynamodb::store::{Address, Footprint, ItemId};
+use crate::dynamodb::table::{Existence, Intent};
 use crate::effect::{ConditionalEffect, WriteKind, is_dated_marker};
-use crate::guard::Seen;
 use crate::inbox::{CallReceipt, Loss, Receipt, Redone, Written};
-use crate::store::tokens::{clause_of, words};
-use crate::store::{Address, Footprint, ItemId};
 use crate::sync::lock;
-use crate::table::{Existence, Intent};
 
 /// What a delivery knows about its receipt before the commit.
 #[derive(Debug, Default)]

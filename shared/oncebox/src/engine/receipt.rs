@@ -4,10 +4,10 @@ use aws_sdk_dynamodb::types::TransactWriteItem;
 
 use super::fingerprint::Fingerprint;
 use super::{Committer, Delivery, Verdict};
+use crate::dynamodb::guard::Seen;
+use crate::dynamodb::table::Intent;
 use crate::effect::Outgoing;
-use crate::guard::Seen;
 use crate::inbox::{CallReceipt, InboxKey, Receipt, checksum, whole_seconds};
-use crate::table::Intent;
 
 impl Committer {
     /// Returns the checksums of a handler's writes for their receipt. After a restore, it also notes their items.

@@ -1,8 +1,8 @@
 //! Gives an event whose run has made a harmful mistake its verdict.
 
 use super::{Committer, Delivery, Verdict, unless_stopped};
+use crate::dynamodb::guard::read_log;
 use crate::effect::ConditionalEffect;
-use crate::guard::read_log;
 use crate::mistakes::Stop;
 
 /// Keeps the reads and the mistakes of one event apart from those of its batch.

@@ -16,10 +16,10 @@ use jiff::Timestamp;
 use super::InboxTable;
 use super::row;
 use super::secret_search::may_have_secret;
+use crate::dynamodb::store::attributes::{Attributes, number, string};
 use crate::dynamodb::{CancelCode, CancelReason, Item};
 use crate::event::{bounded_key, escape_hash_sign, sha256_hex};
 use crate::mistakes::Mistake;
-use crate::store::attributes::{Attributes, number, string};
 
 /// Characters of a key.
 const MAX_KEY: usize = 255;

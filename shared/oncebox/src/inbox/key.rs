@@ -11,9 +11,9 @@ use super::format1::{self, BodyHash};
 use super::layout::make_plain;
 use super::receipt::Receipt;
 use super::row::{self, NOT_REDONE};
+use crate::dynamodb::store::attributes::{Attributes, number, string};
 use crate::dynamodb::{CancelCode, CancelReason, Item, WriteError};
 use crate::event::Envelope;
-use crate::store::attributes::{Attributes, number, string};
 
 /// Records that a consumer has processed an event, with a conditional write in the same transaction as the effect.
 ///
@@ -249,7 +249,7 @@ impl TransactionFailure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::attributes::strings;
+    use crate::dynamodb::store::attributes::strings;
     use CancelCode::{
         ConditionalCheckFailed as Failed, ItemCollectionSizeLimitExceeded, None as Clean,
         ProvisionedThroughputExceeded, ThrottlingError, TransactionConflict as Conflict, ValidationError,

@@ -12,10 +12,10 @@ use futures::future::BoxFuture;
 use super::row::{
     CONTENT_HASH, EVENT_TYPE, NOT_REDONE, OR_REFUSED_EARLIER, PROCESSED_AT, RESPONSE, RESPONSE_HEAD, SORT_KEY_VALUE,
 };
+use crate::dynamodb::store::attributes::{Attributes, string};
+use crate::dynamodb::store::{Layer, SentWrite};
 use crate::dynamodb::{Database, Item, Store, StoreError, WriteError};
 use crate::event::sha256_hex;
-use crate::store::attributes::{Attributes, string};
-use crate::store::{Layer, SentWrite};
 
 const PREFIX: &str = "oncebox_";
 const ATTRIBUTES: [&str; 5] = [PROCESSED_AT, EVENT_TYPE, CONTENT_HASH, RESPONSE, RESPONSE_HEAD];

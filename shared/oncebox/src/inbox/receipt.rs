@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::row;
 use crate::dynamodb::Item;
+use crate::dynamodb::store::attributes::Attributes;
+use crate::dynamodb::store::{Checksum, Footprint, ItemId, fnv};
 use crate::event::sha256_hex;
-use crate::store::attributes::Attributes;
-use crate::store::{Checksum, Footprint, ItemId, fnv};
 
 /// Hexadecimal digits of a hash in a receipt. It is compared with one other hash, never looked up among many.
 const HASH_DIGITS: usize = 12;

@@ -24,7 +24,7 @@ use super::layout::make_plain;
 use super::receipt::{LostCommit, Receipt};
 use super::row;
 use crate::dynamodb::Item;
-use crate::store::attributes::{Attributes, number};
+use crate::dynamodb::store::attributes::{Attributes, number};
 
 const SECOND: i64 = 1_000_000;
 /// How much a function's clock can differ from the time of a backup, which DynamoDB keeps to the second.

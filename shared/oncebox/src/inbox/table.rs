@@ -9,8 +9,8 @@ use super::format1::{self, Mirror};
 use super::layout::{InboxLayout, Rows};
 use super::row::{REFUSED_AT, RESPONSE, SORT_KEY_VALUE};
 use crate::config::Reader;
+use crate::dynamodb::store::attributes::{Attributes, number, string};
 use crate::dynamodb::{Database, Item};
-use crate::store::attributes::{Attributes, number, string};
 
 /// The table that has the inbox rows, with the names of its key and TTL attributes.
 ///

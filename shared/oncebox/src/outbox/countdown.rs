@@ -16,8 +16,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::names::{BODY, CREATED_AT, PK, SK};
 use super::timer::{Scheduling, names};
+use crate::dynamodb::store::attributes::{Attributes, number};
 use crate::dynamodb::{Database, Item};
-use crate::store::attributes::{Attributes, number};
 use crate::sync::lock;
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;

@@ -34,12 +34,12 @@ use super::head::position;
 use super::names::{BODY, COMMIT_POSITION, CREATED_AT, EVENT_TYPE, EXPIRES_AT, PK, REGION, ROUTE, SK};
 use super::timer::{MAX_KEY_BYTES, Scheduling, names};
 use super::{Routes, Row};
+use crate::dynamodb::store::attributes::{Attributes, UpdateExpression, number, string, strings};
+use crate::dynamodb::store::check_size;
+use crate::dynamodb::store::place::Place;
 use crate::dynamodb::{Item, WriteError};
 use crate::event::Envelope;
 use crate::event::extensions::FIRED_TIMER;
-use crate::store::attributes::{Attributes, UpdateExpression, number, string, strings};
-use crate::store::check_size;
-use crate::store::place::Place;
 use crate::time::Deadline;
 
 /// For how long a consumer checks the timer of an event. It is the default inbox window.

@@ -19,8 +19,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Routes, Row, names};
 use crate::dynamodb::Item;
-use crate::store::attributes::{Attributes, number, string, strings};
-use crate::store::{Address, ItemId};
+use crate::dynamodb::store::attributes::{Attributes, number, string, strings};
+use crate::dynamodb::store::{Address, ItemId};
 
 /// The sort key of a head. The filter of the relay's stream mapping names it.
 pub const SORT_KEY: &str = "#head";

@@ -1,7 +1,7 @@
 //! Commits with a key that the code has chosen, such as a month. A repeat gets the first result and no error, so a loop that used
 //! one key for several commits would silently make only the first.
 
-use crate::guard::Run;
+use crate::dynamodb::guard::Run;
 use crate::inbox::{IdempotentRequest, StoredResponse};
 use crate::mistakes::Mistake;
 

@@ -4,13 +4,13 @@ use aws_sdk_dynamodb::types::{Delete, Put, TransactWriteItem};
 
 use super::fired::{FiredTimer, MARK_PREFIX};
 use super::{Countdowns, Outbox, Row, names};
+use crate::dynamodb::store::attributes::Attributes;
+use crate::dynamodb::store::place::Place;
+use crate::dynamodb::store::{Address, ItemId, check_size};
 use crate::effect::{Outgoing, TimerChange};
 use crate::event::Emit;
 use crate::event::extensions::TIMER_SET_AT;
 use crate::mistakes::Mistake;
-use crate::store::attributes::Attributes;
-use crate::store::place::Place;
-use crate::store::{Address, ItemId, check_size};
 
 /// What needs attention when a transaction with events and timers is sent, and after its commit.
 #[derive(Default)]

@@ -4,7 +4,7 @@ use std::str::FromStr;
 use super::destination::{Destination, InvalidRoutes, Service, TOPIC_BYTES};
 use super::escape::escaped_for_sns;
 use super::{Row, routes_json};
-use crate::store::{MAX_ITEM_BYTES, item_bytes};
+use crate::dynamodb::store::{MAX_ITEM_BYTES, item_bytes};
 
 /// Maps events to destinations.
 ///

@@ -7,8 +7,8 @@ use jiff::{SignedDuration, Timestamp};
 use super::destination::Service;
 use super::escape::escaped_for_sns;
 use crate::dynamodb::Item;
+use crate::dynamodb::store::attributes::{Attributes, number, string, strings};
 use crate::event::{Emit, Envelope, Extensions};
-use crate::store::attributes::{Attributes, number, string, strings};
 
 /// The attributes of an outbox row, which `docs/reference.md` describes for producers in other languages.
 pub(crate) mod names {

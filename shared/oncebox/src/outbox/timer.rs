@@ -25,14 +25,14 @@ use aws_sdk_dynamodb::types::{Delete, Put, TransactWriteItem, Update};
 use sha2::{Digest, Sha256};
 
 use super::Row;
+use crate::dynamodb::store::attributes::{UpdateExpression, number, string, strings};
 use crate::dynamodb::{Item, WriteError};
 use crate::effect::TimerKey;
 use crate::event::identity::escape_hash_sign;
-use crate::store::attributes::{UpdateExpression, number, string, strings};
 
 /// The attributes that an outbox row does not have.
 pub(crate) mod names {
-    pub(crate) use crate::store::{DUE_AT, DUE_SHARD};
+    pub(crate) use crate::dynamodb::store::{DUE_AT, DUE_SHARD};
 
     /// The id of the event, which is new for each scheduling.
     pub(crate) const EVENT_ID: &str = "event_id";

@@ -4,14 +4,14 @@ use aws_sdk_dynamodb::types::{TransactWriteItem, Update};
 
 use super::Due;
 use crate::dynamodb::Write;
+use crate::dynamodb::guard::Run;
+use crate::dynamodb::table::{Action, Actions};
 #[cfg(feature = "consumer")]
 use crate::effect::Effects;
 use crate::effect::Outgoing;
 use crate::event::{Emit, Event};
-use crate::guard::Run;
 use crate::inbox::IdempotentRequest;
 use crate::mistakes::Mistake;
-use crate::table::{Action, Actions};
 
 /// Business writes and the events that announce them, of which [`Outbox::commit`](super::Outbox::commit) writes all or
 /// none.

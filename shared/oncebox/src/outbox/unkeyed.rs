@@ -1,7 +1,7 @@
 //! Tells a router whether its request has written without a key. Repeating such a request would write again, so no later error
 //! may invite that, however the route has wrapped it.
 
-use crate::guard::Run;
+use crate::dynamodb::guard::Run;
 
 tokio::task_local! {
     /// Unlike the current run, this stays the same inside the closure of a commit.

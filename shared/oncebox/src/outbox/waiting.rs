@@ -9,11 +9,11 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use super::fired::{FiredTimer, mark_key};
 use super::names::{BODY, CREATED_AT, EVENT_TYPE, PK, ROUTE, SK};
 use super::timer::{DAMAGED_SHARD, Scheduling, due_at, key_of, names, not_built};
+use crate::dynamodb::store::PAGE_SIZE;
+use crate::dynamodb::store::attributes::{Attributes, UpdateExpression, number, string, strings};
 use crate::dynamodb::{Database, Item, Page, Query, StoreError, WriteError};
 use crate::effect::TimerKey;
 use crate::event::Envelope;
-use crate::store::PAGE_SIZE;
-use crate::store::attributes::{Attributes, UpdateExpression, number, string, strings};
 use crate::time::Deadline;
 
 const CONCURRENT_READS: usize = 16;

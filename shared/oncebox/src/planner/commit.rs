@@ -4,10 +4,10 @@ use aws_sdk_dynamodb::types::TransactWriteItem;
 use jiff::Timestamp;
 
 use super::losses::Change;
-use crate::database::pace::{Lane, hash};
-use crate::guard::{Seen, Sources, View};
-use crate::store::item_id::{Address, ItemId, table_of};
-use crate::table::Intent;
+use crate::dynamodb::database::pace::{Lane, hash};
+use crate::dynamodb::guard::{Seen, Sources, View};
+use crate::dynamodb::store::item_id::{Address, ItemId, table_of};
+use crate::dynamodb::table::Intent;
 
 /// The position of the inbox row among the actions of an event.
 pub(crate) const INBOX_ROW: usize = 0;

@@ -23,11 +23,11 @@ use super::losses::Losses;
 use super::send::Writer;
 use super::state::{ClosedGroup, LaterRounds, Order, Place, Planner, Reply};
 use super::wakes::Wakes;
-use crate::database::Database;
-use crate::guard::{Copies, Run, SameItemReads, Seen, Sources};
-use crate::store::ConditionalWrite;
-use crate::store::WriteError;
-use crate::store::attempts::FailedWrite;
+use crate::dynamodb::database::Database;
+use crate::dynamodb::guard::{Copies, Run, SameItemReads, Seen, Sources};
+use crate::dynamodb::store::ConditionalWrite;
+use crate::dynamodb::store::WriteError;
+use crate::dynamodb::store::attempts::FailedWrite;
 use crate::sync::lock;
 use crate::time::Deadline;
 

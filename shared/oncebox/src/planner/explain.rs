@@ -10,11 +10,11 @@ use aws_sdk_dynamodb::types::TransactWriteItem;
 use super::commit::{INBOX_ROW, PendingCommit};
 use super::group::{Group, GroupMember, NetWrite, Refusal};
 use super::losses::Change;
-use crate::database::pace::Lane;
-use crate::guard::Copies;
-use crate::store::item_id::table_of;
-use crate::store::{CancelCode, CancelReason, Item, ItemId, WriteError};
-use crate::table::{Fold, Intent, Review};
+use crate::dynamodb::database::pace::Lane;
+use crate::dynamodb::guard::Copies;
+use crate::dynamodb::store::item_id::table_of;
+use crate::dynamodb::store::{CancelCode, CancelReason, Item, ItemId, WriteError};
+use crate::dynamodb::table::{Fold, Intent, Review};
 
 /// Why a transaction was not committed.
 pub(super) enum Failure {

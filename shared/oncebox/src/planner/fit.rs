@@ -7,10 +7,10 @@ use std::cmp::Reverse;
 
 use super::commit::{FIRST_WRITE, PendingCommit, has_condition};
 use super::group::{Admission, Group, NetWrite};
-use crate::guard::{Copies, Guard, Seen};
-use crate::store::item_id::ItemId;
-use crate::store::{CancelCode, CancelReason};
-use crate::table::{Consequence, Existence, Fold, Typed};
+use crate::dynamodb::guard::{Copies, Guard, Seen};
+use crate::dynamodb::store::item_id::ItemId;
+use crate::dynamodb::store::{CancelCode, CancelReason};
+use crate::dynamodb::table::{Consequence, Existence, Fold, Typed};
 
 /// Why a member does not join a group.
 pub(super) enum Misfit {

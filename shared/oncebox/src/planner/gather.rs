@@ -11,7 +11,7 @@ use super::invariants::{guards_first_values, has_no_duplicates, keeps_order};
 use super::lanes::Id;
 use super::member::{Basis, Delay, Member, State};
 use super::state::{ClosedGroup, OpenGroup, Order, Planner, Reply};
-use crate::database::pace::{Lane, Pace};
+use crate::dynamodb::database::pace::{Lane, Pace};
 
 /// How long a group waits for the runs that the planner has ordered for it. Its copies grow old in that time.
 const GATHER_TIME: Duration = Duration::from_millis(25);

@@ -8,12 +8,12 @@ use aws_sdk_dynamodb::types::TransactWriteItem;
 
 use super::commit::{FIRST_WRITE, INBOX_ROW, PendingCommit};
 use super::lanes::Id;
-use crate::database::pace::Lane;
-use crate::guard::{Copies, Seen, Sighting, View};
-use crate::store::CancelReason;
-use crate::store::item_id::{Address, ItemId};
-use crate::store::limits::{MAX_ACTIONS, MAX_BYTES, action_bytes};
-use crate::table::{Fold, Intent};
+use crate::dynamodb::database::pace::Lane;
+use crate::dynamodb::guard::{Copies, Seen, Sighting, View};
+use crate::dynamodb::store::CancelReason;
+use crate::dynamodb::store::item_id::{Address, ItemId};
+use crate::dynamodb::store::limits::{MAX_ACTIONS, MAX_BYTES, action_bytes};
+use crate::dynamodb::table::{Fold, Intent};
 
 /// The commits of one transaction, in the order in which they take effect.
 #[derive(Default)]

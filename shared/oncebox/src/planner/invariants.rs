@@ -7,7 +7,7 @@ use super::commit::INBOX_ROW;
 use super::explain::Results;
 use super::group::{Group, GroupMember, NetWrite};
 use super::state::Planner;
-use crate::store::{CancelCode, WriteError};
+use crate::dynamodb::store::{CancelCode, WriteError};
 
 /// Returns whether each net write is guarded by the first value of every attribute that a member has seen or tested.
 pub(super) fn guards_first_values(group: &Group) -> bool {

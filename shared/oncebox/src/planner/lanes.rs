@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tokio::time::Instant;
 
-use crate::database::pace::Lane;
+use crate::dynamodb::database::pace::Lane;
 
 /// Identifies a member. Earlier events have lower ids.
 pub(super) type Id = usize;

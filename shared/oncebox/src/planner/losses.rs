@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
 
-use crate::guard::{Guard, Sources};
-use crate::store::Item;
-use crate::store::item_id::is_equal;
+use crate::dynamodb::guard::{Guard, Sources};
+use crate::dynamodb::store::Item;
+use crate::dynamodb::store::item_id::is_equal;
 use crate::telemetry::redacted_name;
 
 /// So many losses in one delivery are no bad luck, even for a handler that commits right after its reads. The pauses between

@@ -5,8 +5,8 @@ use tokio::time::Instant;
 use super::commit::PendingCommit;
 use super::lanes::{Id, Lanes, Tick};
 use super::losses::Losses;
-use crate::database::pace::{Lane, Pace};
-use crate::guard::Seen;
+use crate::dynamodb::database::pace::{Lane, Pace};
+use crate::dynamodb::guard::Seen;
 
 /// How often a handler runs again in one delivery. On 50 instances that compete for one item, it needs up to 13 runs.
 const MAX_RERUNS: usize = 24;

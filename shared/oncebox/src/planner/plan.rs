@@ -10,8 +10,8 @@ use super::group::Group;
 use super::lanes::Id;
 use super::member::{Delay, Member, Risk, State};
 use super::state::{LaterRounds, Order, Planner, Reply};
-use crate::database::pace::{Lane, PATIENCE_BESIDE_OTHERS, Pace};
-use crate::store::WriteError;
+use crate::dynamodb::database::pace::{Lane, PATIENCE_BESIDE_OTHERS, Pace};
+use crate::dynamodb::store::WriteError;
 
 impl Planner {
     /// Gives the orders that are due. Call it when all events have gone as far as they can, so that the most can fold.

@@ -10,8 +10,8 @@ use super::group::{Group, GroupMember};
 use super::invariants::gets_own_errors;
 use super::member::Member;
 use super::state::{ClosedGroup, Planner};
-use crate::database::pace::{Lane, Pace};
-use crate::table::Intent;
+use crate::dynamodb::database::pace::{Lane, Pace};
+use crate::dynamodb::table::Intent;
 
 /// How long before their last attempt the neighbours of a slow handler begin to hurry.
 const HURRY_TIME: Duration = Duration::from_secs(2);

@@ -10,11 +10,11 @@ use jiff::Timestamp;
 use super::explain::Failure;
 use super::group::Group;
 use super::state::ClosedGroup;
-use crate::database::Database;
-use crate::store::ConditionalWrite;
-use crate::store::WriteError;
-use crate::store::attempts::{FEW_REFUSALS, FailedWrite, Limit};
-use crate::table::Renewals;
+use crate::dynamodb::database::Database;
+use crate::dynamodb::store::ConditionalWrite;
+use crate::dynamodb::store::WriteError;
+use crate::dynamodb::store::attempts::{FEW_REFUSALS, FailedWrite, Limit};
+use crate::dynamodb::table::Renewals;
 use crate::time::Deadline;
 
 const FEW_ATTEMPTS: Limit = Limit { certain: FEW_REFUSALS, unknown: 6 };

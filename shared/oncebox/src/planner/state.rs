@@ -11,9 +11,9 @@ use super::group::{Group, GroupMember};
 use super::lanes::{Id, Lanes, Tick};
 use super::losses::Losses;
 use super::member::{Basis, Delay, Member, State};
-use crate::database::pace::{Lane, Pace, Traffic};
-use crate::guard::Copies;
-use crate::store::WriteError;
+use crate::dynamodb::database::pace::{Lane, Pace, Traffic};
+use crate::dynamodb::guard::Copies;
+use crate::dynamodb::store::WriteError;
 
 /// Where an event is in a message with several.
 #[derive(Debug, Clone, Copy)]

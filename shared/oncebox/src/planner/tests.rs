@@ -11,11 +11,11 @@ use super::commit::PendingCommit;
 use super::explain::Failure;
 use super::lanes::Id;
 use super::state::{ClosedGroup, LaterRounds, Order, Planner, Reply};
-use crate::database::pace::{Lane, Pace, Traffic};
-use crate::guard::{Copies, Seen, Sighting, Sources, View};
-use crate::store::attributes::{Attributes, number, string, strings};
-use crate::store::{CancelCode, CancelReason, Item, ItemId, WriteError};
-use crate::table::{Action, Actions, Intent, Table, Write};
+use crate::dynamodb::database::pace::{Lane, Pace, Traffic};
+use crate::dynamodb::guard::{Copies, Seen, Sighting, Sources, View};
+use crate::dynamodb::store::attributes::{Attributes, number, string, strings};
+use crate::dynamodb::store::{CancelCode, CancelReason, Item, ItemId, WriteError};
+use crate::dynamodb::table::{Action, Actions, Intent, Table, Write};
 
 /// An event starts no pause that would end after 10 seconds, and a pause takes up to 750 ms.
 const END_OF_PATIENCE: RangeInclusive<Duration> = Duration::from_millis(9_250)..=Duration::from_secs(10);

@@ -19,10 +19,10 @@ use aws_sdk_dynamodb::types::{Put, ReturnValuesOnConditionCheckFailure, Transact
 
 use super::QuarantinedMessage;
 use super::table::{EntryKey, Quarantine, QuarantineError};
+use crate::dynamodb::store::attributes::{Attributes, UpdateExpression, number, string};
+use crate::dynamodb::store::sharing_reads;
 use crate::dynamodb::{Item, WriteError};
 use crate::event::bounded_key;
-use crate::store::attributes::{Attributes, UpdateExpression, number, string};
-use crate::store::sharing_reads;
 use crate::time::Deadline;
 
 const SORT_KEY: &str = "message";

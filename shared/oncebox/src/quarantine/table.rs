@@ -23,9 +23,9 @@ use aws_sdk_dynamodb::types::{AttributeValue, Delete, Put, TransactWriteItem};
 
 use super::message::{Age, MAX_INLINE_ATTRIBUTES, MAX_PART};
 use super::{QuarantinedMessage, Reason};
+use crate::dynamodb::store::attributes::{Attributes, UpdateExpression, number, string, strings};
 use crate::dynamodb::{Database, Item, StoreError, WriteError};
 use crate::inbox::format1::upgrade_quarantined;
-use crate::store::attributes::{Attributes, UpdateExpression, number, string, strings};
 use crate::time::Deadline;
 
 /// Bytes of the error message that are kept.

@@ -18,10 +18,10 @@ use tokio::time::Instant;
 use super::sender::send_all;
 use super::stream::{Place, RowChange, StreamRecord};
 use super::table::OutboxTable;
-use crate::database::applied::MAX_WAIT;
+use crate::dynamodb::database::applied::MAX_WAIT;
+use crate::dynamodb::store::attributes::strings;
 use crate::dynamodb::{Item, StoreError};
 use crate::outbox::{DIRECT_TIME, Routes, Row, names};
-use crate::store::attributes::strings;
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
 

@@ -21,13 +21,13 @@ use jiff::Timestamp;
 use tokio::sync::{Mutex as Turn, OwnedMutexGuard, Semaphore};
 
 use super::sweep::{Settings, Swept};
+use crate::dynamodb::store::attributes::{Attributes, UpdateExpression, number, string};
+use crate::dynamodb::store::place::Place;
+use crate::dynamodb::store::{check_size, item_bytes};
 use crate::dynamodb::{Database, Item, StoreError, WriteError};
 use crate::outbox::fired::FiredTimer;
 use crate::outbox::timer::{DAMAGED_SHARD, Scheduling, due_at, key_of, names, not_built};
 use crate::outbox::{Heads, Row, names::PK};
-use crate::store::attributes::{Attributes, UpdateExpression, number, string};
-use crate::store::place::Place;
-use crate::store::{check_size, item_bytes};
 use crate::sync::lock;
 use crate::telemetry::{Metrics, redacted_message};
 use crate::time::Deadline;

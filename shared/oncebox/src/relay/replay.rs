@@ -11,6 +11,7 @@ use super::health::Health;
 use super::publication::{Blocked, Outcome, Publication, RowState};
 use super::replay_order::{OrderedItem, steps};
 use super::sender::Sender;
+use crate::dynamodb::store::attributes::{Attributes, strings};
 use crate::dynamodb::{Database, Item, Page, Query, StoreError};
 use crate::event::{Envelope, Extensions, MessageAttribute, MessageAttributes};
 use crate::outbox::stored::StoredEvent;
@@ -19,7 +20,6 @@ use crate::outbox::{Destination, Head, InvalidRoutes, Routes, Row, names};
 use crate::quarantine::QuarantinedMessage;
 use crate::quarantine::age::{FIRST_ARRIVAL, Undated};
 use crate::quarantine::table::{Entry, Quarantine, QuarantineError};
-use crate::store::attributes::{Attributes, strings};
 use crate::time::Deadline;
 
 /// The default pace, in rows per second.

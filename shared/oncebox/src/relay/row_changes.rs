@@ -12,10 +12,10 @@ use aws_sdk_dynamodb::types::Update;
 use futures::future;
 
 use super::sender::send_all;
+use crate::dynamodb::store::attempts::FEW_REFUSALS;
+use crate::dynamodb::store::attributes::Attributes;
 use crate::dynamodb::{Database, Item, WriteError};
 use crate::outbox::{Head, Row, names};
-use crate::store::attempts::FEW_REFUSALS;
-use crate::store::attributes::Attributes;
 use crate::sync::lock;
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;

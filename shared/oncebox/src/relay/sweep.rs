@@ -33,10 +33,10 @@ use super::health::Health;
 use super::publication::{Blocked, Publication};
 use super::sender::{MIN_TIME, Sender};
 use super::table::OutboxTable;
+use crate::dynamodb::store::attributes::Attributes;
 use crate::dynamodb::{Item, StoreError};
 use crate::outbox::head::split_position;
 use crate::outbox::{Destination, Format, Head, Routes, Row, names};
-use crate::store::attributes::Attributes;
 use crate::telemetry::Metrics;
 use crate::time::Deadline;
 

@@ -9,6 +9,7 @@ use futures::future;
 use super::publication::{Outcome, Publication};
 use super::row_changes::{CONCURRENT_REQUESTS, CONCURRENT_UPDATES, RequiredRows, Retries, RowChanges, RowWriter};
 use super::sender::send_all;
+use crate::dynamodb::store::attributes::{UpdateExpression, number, string};
 use crate::dynamodb::{Database, WriteError};
 use crate::event::Envelope;
 use crate::event::identity::event_key;
@@ -16,7 +17,6 @@ use crate::inbox::days;
 use crate::outbox::{Head, Row, names};
 use crate::quarantine::table::Quarantine;
 use crate::quarantine::{QuarantinedMessage, Reason};
-use crate::store::attributes::{UpdateExpression, number, string};
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::lost::{Lost, MAX_COMPARED};
+use crate::dynamodb::store::Footprint;
 use crate::inbox::Written;
-use crate::store::Footprint;
 
 /// Returns the places of the events that a later one has passed, if one of the two is an upsert. The other rules take an upsert
 /// for an addition. The events are in the order of their commits to the restored tables.

@@ -3,9 +3,9 @@
 use std::iter::repeat;
 
 use crate::consumer::redo::{Answer, Message, Redo};
+use crate::dynamodb::store::Footprint;
 use crate::engine::{Comparison, Wait};
 use crate::inbox::Written;
-use crate::store::Footprint;
 
 /// How many writes a reader can move in each direction to find its first place. Each can cost one more run of its handler.
 pub(super) const MAX_RACED_WRITES: usize = 64;

@@ -6,9 +6,9 @@ use jiff::Timestamp;
 
 use super::Spans;
 use crate::dynamodb::Item;
+use crate::dynamodb::store::attributes::Attributes;
 use crate::inbox::row;
 use crate::inbox::{InboxTable, Receipt, Written, make_plain};
-use crate::store::attributes::Attributes;
 
 /// The tables that a consumer has written with its latest span. Receipts have only a short checksum of each.
 #[derive(Debug, Default)]

@@ -10,9 +10,9 @@ use super::lost::{Lost, has_room};
 use super::pass::Pass;
 use super::skips;
 use crate::consumer::redo::{Answer, Message, Request, Role};
+use crate::dynamodb::store::Footprint;
 use crate::engine::{Decision, Wait};
 use crate::inbox::Written;
-use crate::store::Footprint;
 
 /// Only after this last message does a consumer of 0.4.0 also name the events that have written since the restore. It has no event.
 const WITH_COMMITTED: &str = r#"{"with_committed":true}"#;

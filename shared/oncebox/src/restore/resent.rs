@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use super::Restore;
 use crate::dynamodb::Item;
+use crate::dynamodb::store::attributes::Attributes;
 use crate::inbox::row;
 use crate::inbox::{Receipt, checksum, make_plain};
-use crate::store::attributes::Attributes;
 
 /// A redone event of which only the inbox row was found.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Lost;
 use crate::consumer::redo::Role;
+use crate::dynamodb::store::Footprint;
 use crate::inbox::Written;
-use crate::store::Footprint;
 
 /// An event, and the attributes that it writes in one item.
 type Write<'a> = (&'a Lost, &'a Footprint);

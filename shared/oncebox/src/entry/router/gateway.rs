@@ -120,7 +120,7 @@ impl Gateway {
     async fn run(self) -> Result<(), Error> {
         lambda::start();
         lambda_runtime::run(service_fn(async |event: LambdaEvent<Value>| -> Result<Value, Diagnostic> {
-            crate::store::place::note_function(&event.context.invoked_function_arn);
+            crate::dynamodb::store::place::note_function(&event.context.invoked_function_arn);
             lambda::invoke(self.clone().handle(event.payload, event.context)).await?.map_err(failed)
         }))
         .await

@@ -4,9 +4,9 @@ use serde_json::json;
 
 use crate::Error;
 use crate::dynamodb::StoreError;
+use crate::dynamodb::table::{INVALID_KEY, TOKEN_REFUSAL};
 use crate::effect::error::{self, Permanent};
 use crate::outbox::{CommitError, unkeyed};
-use crate::table::{INVALID_KEY, TOKEN_REFUSAL};
 use crate::telemetry::redacted_message;
 
 /// The answer to a request that is not committed, as `application/problem+json`.

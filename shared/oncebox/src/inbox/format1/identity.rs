@@ -4,8 +4,8 @@ use sha2::{Digest, Sha256};
 use uuid::{Uuid, Variant};
 
 use crate::dynamodb::Item;
+use crate::dynamodb::store::attributes::{Attributes, strings};
 use crate::event::{Envelope, bounded_key};
-use crate::store::attributes::{Attributes, strings};
 
 pub(super) const BODY_HASH: &str = "body_hash";
 pub(super) const CONTENT_HASH: &str = "content_hash";

@@ -2,9 +2,9 @@
 
 use super::identity::{BODY_HASH, BodyHash, CONTENT_HASH};
 use crate::dynamodb::Item;
+use crate::dynamodb::store::attributes::{Attributes, string};
 use crate::event::{Envelope, sha256_hex};
 use crate::inbox::row::RESPONSE;
-use crate::store::attributes::{Attributes, string};
 
 /// Only a pending call of format 1 has it.
 const URL: &str = "url";

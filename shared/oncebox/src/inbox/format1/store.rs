@@ -16,11 +16,11 @@ use futures::future::{BoxFuture, join_all};
 
 use super::identity::{BODY_HASH, CONTENT_HASH, request_key, row_key};
 use super::rows::{copy, upgrade};
+use crate::dynamodb::store::attributes::{Attributes, strings};
+use crate::dynamodb::store::{Layer, SentWrite};
 use crate::dynamodb::{CancelCode, CancelReason, Database, Item, Store, StoreError, WriteError};
 use crate::event::sha256_hex;
 use crate::inbox::row::{NOT_REDONE, PROCESSED_AT, REFUSED_AT, RESPONSE, SORT_KEY_VALUE};
-use crate::store::attributes::{Attributes, strings};
-use crate::store::{Layer, SentWrite};
 
 /// Returns a database for which `table`, a table of pending calls, can have either format.
 pub(crate) fn detect(database: &Database, table: &str) -> Database {
