@@ -13,11 +13,11 @@ use super::response::Response;
 use super::state::{NextStep, incomplete, unknown};
 use crate::dynamodb::{Item, WriteError};
 use crate::effect::error::HandlerError;
+use crate::engine::planner::INBOX_ROW;
 use crate::engine::{Committer, Delivery, OwnChange, Verdict, id_reused, unless_stopped};
 use crate::inbox::{InboxKey, TransactionFailure};
 use crate::lambda::drop_panic;
 use crate::mistakes::Stop;
-use crate::planner::INBOX_ROW;
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
 

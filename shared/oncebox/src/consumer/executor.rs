@@ -14,7 +14,7 @@ use super::record::Record;
 use super::result::RecordResult;
 use super::schedule::{NEAR_WAITS, Retry, Rounds, nearly_due, second_runs};
 use crate::engine::Verdict;
-use crate::planner::LaterRounds;
+use crate::engine::planner::LaterRounds;
 
 pub(super) struct Executor<'a> {
     pub(super) processor: &'a Processor,

@@ -10,9 +10,9 @@ use futures::future::{BoxFuture, Shared};
 use jiff::Timestamp;
 
 use super::schedule::{Durations, RetryLimits};
+use crate::engine::planner::Coordinator;
 use crate::engine::{InboxLookup, Verdict};
 use crate::outbox::Row;
-use crate::planner::Coordinator;
 use crate::quarantine::MessageRow;
 use crate::time::Deadline;
 

@@ -11,12 +11,12 @@ use super::apply::Processor;
 use super::groups::BatchEntry;
 use super::invocation::{Invocation, Timeout};
 use super::result::RecordResult;
+use crate::engine::planner::Turn;
 use crate::engine::{
     Committer, Delivery, InboxLookup, MessageAction, ReceiptNotes, RecordTrace, Verdict, in_event_scope,
 };
 use crate::event::{Envelope, Malformed};
 use crate::lambda::drop_panic;
-use crate::planner::Turn;
 use crate::quarantine::{MessageRow, Reason};
 
 const STOPS_PROCESS: &str = "the message outlasted the retry window, so it stops the process, or DynamoDB was down; \

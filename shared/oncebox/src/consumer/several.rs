@@ -23,8 +23,8 @@ use super::groups::BatchEntry;
 use super::invocation::Invocation;
 use super::progress::{EventState, Progress};
 use super::result::RecordResult;
+use crate::engine::planner::Place;
 use crate::engine::{InboxLookup, Verdict};
-use crate::planner::Place;
 use crate::quarantine::{Reason, SEVERAL_EVENTS, StoredProgress};
 use crate::time::Deadline;
 

@@ -3,8 +3,8 @@
 use super::Verdict;
 use crate::dynamodb::WriteError;
 use crate::effect::OnConditionFailed;
+use crate::engine::planner::FIRST_WRITE;
 use crate::inbox::TransactionFailure;
-use crate::planner::FIRST_WRITE;
 use crate::telemetry::redacted_message;
 
 #[derive(Debug)]

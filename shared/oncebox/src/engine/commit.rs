@@ -10,9 +10,9 @@ use crate::dynamodb::guard::Seen;
 use crate::dynamodb::store::Address;
 use crate::dynamodb::table::{Consequence, Intent};
 use crate::effect::{ConditionalEffect, Effects, OnConditionFailed};
+use crate::engine::planner::{FIRST_WRITE, INBOX_ROW, PendingCommit};
 use crate::inbox::TransactionFailure;
 use crate::mistakes::Mistake;
-use crate::planner::{FIRST_WRITE, INBOX_ROW, PendingCommit};
 
 pub(super) const NO_INBOX: &str = "the consumer has no inbox table; set INBOX_TABLE";
 

@@ -11,11 +11,11 @@ use super::{Attempt, Decision, ReceiptNotes, RecordTrace, Verdict, unless_stoppe
 use crate::dynamodb::Database;
 use crate::dynamodb::guard::read_log;
 use crate::effect::Reads;
+use crate::engine::planner::Turn;
 use crate::event::Envelope;
 use crate::inbox::Loss;
 use crate::mistakes::{Mistake, Stop};
 use crate::outbox::Row;
-use crate::planner::Turn;
 use crate::time::Deadline;
 
 /// Longer than any invocation: Lambda's API reference allows 90 minutes for event source mappings on managed instances.

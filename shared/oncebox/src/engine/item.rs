@@ -17,9 +17,9 @@ use crate::dynamodb::store::ConditionalWrite;
 use crate::dynamodb::store::FailedWrite;
 use crate::dynamodb::{Item, WriteError};
 use crate::effect::{AppliedIds, Change, ChangeOnce, ConditionalEffect, Effects, Existing, Outgoing, Writer};
+use crate::engine::planner::{FIRST_WRITE, INBOX_ROW, PendingCommit};
 use crate::event::{Envelope, short_hash};
 use crate::inbox::TransactionFailure;
-use crate::planner::{FIRST_WRITE, INBOX_ROW, PendingCommit};
 use crate::sync::lock;
 
 impl Committer {

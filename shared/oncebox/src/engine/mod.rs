@@ -16,6 +16,7 @@ mod early;
 mod fingerprint;
 mod item;
 mod notes;
+pub(crate) mod planner;
 mod receipt;
 mod redo;
 mod stop;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::claim::{Claim, Series, Standing, not_built};
 use super::{Committer, Delivery, Verdict, id_reused};
 use crate::dynamodb::Item;
+use crate::engine::planner::INBOX_ROW;
 use crate::inbox::{Receipt, TransactionFailure, whole_seconds};
 use crate::outbox::fired::FiredTimer;
-use crate::planner::INBOX_ROW;
 use crate::sync::lock;
 
 /// How often a delivery tries to commit that its event is cancelled. A false check shows a claim, which the next read finds.

@@ -10,10 +10,10 @@ use super::{Attempt, Committer, Delivery, Verdict};
 use crate::dynamodb::WriteError;
 use crate::dynamodb::store::check_size;
 use crate::effect::Outgoing;
+use crate::engine::planner::{INBOX_ROW, NotCommitted, PendingCommit};
 use crate::event::{Cause, Emit};
 use crate::inbox::{InboxKey, Receipt};
 use crate::outbox::{Added, Head, NotAdded, continue_chain};
-use crate::planner::{INBOX_ROW, NotCommitted, PendingCommit};
 use crate::sync::lock;
 
 /// How many consumers in a row can emit an event because of another one. More are an endless loop, such as that of two
