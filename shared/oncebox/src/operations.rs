@@ -10,12 +10,12 @@ pub use crate::consumer::schedule::retry_delay::check_receive_count;
 pub use crate::entry::{EnvParts, Invoke, Wired};
 pub use crate::event::identity::{event_key, event_time};
 pub use crate::inbox::applied::AppliedEvent;
-pub use crate::mistakes::report::MistakeLog;
 pub use crate::outbox::stored::StoredEvent;
 pub use crate::outbox::waiting::{Timer, TimerPage, Timers};
 pub use crate::quarantine::summary::{Summary, SummaryPage};
 pub use crate::quarantine::table::{Entry, EntryKey, Quarantine, QuarantineError};
 pub use crate::relay::replay::{RedriveError, Replay, Replayed, Selection};
+pub use crate::support::mistakes::report::MistakeLog;
 
 /// The request and the answers of `oncebox quarantine discard --final`. This is not a stable interface.
 #[doc(hidden)]

@@ -14,8 +14,8 @@ use super::connection::without_reuse;
 use super::error::CallError;
 use super::plan::{CONNECT_TIMEOUT, MAY_HAVE_RUN, OnUnknown};
 use super::sdk_requests::{SentRequests, was_not_sent, watched};
-use crate::sdk::codes::Code;
-use crate::sdk::http::unshared_client;
+use crate::support::sdk::codes::Code;
+use crate::support::sdk::http::unshared_client;
 use crate::telemetry::redacted_message;
 
 /// The error of [`ClientCall::aws`], into which `?` converts the errors of every AWS SDK.

@@ -17,7 +17,7 @@ use crate::engine::planner::INBOX_ROW;
 use crate::engine::{Committer, Delivery, OwnChange, Verdict, id_reused, unless_stopped};
 use crate::inbox::{InboxKey, TransactionFailure};
 use crate::lambda::drop_panic;
-use crate::mistakes::Stop;
+use crate::support::mistakes::Stop;
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
 
@@ -99,7 +99,7 @@ impl Execution<'_> {
             // This is not reported as a mistake, because correct code can put the time into a body.
             tracing::warn!("the handler has built another request, but the call continues with the stored one");
         }
-        crate::fault::point("http-after-start");
+        crate::support::fault::point("http-after-start");
         match self.finish(&lease, sender).await {
             Ok(verdict) => verdict,
             Err(LeaseEnd::Release(verdict, error)) => {
@@ -321,7 +321,7 @@ impl Execution<'_> {
     /// Sends the request, and returns a response that the handler accepts.
     async fn response(&self, lease: &Lease, sender: impl CallSender) -> Result<Response, LeaseEnd> {
         let result = self.send(lease, sender).await.map_err(|verdict| lease.not_sent(verdict))?;
-        crate::fault::point("http-after-response");
+        crate::support::fault::point("http-after-response");
         let is_only_request = lease.is_first && !self.plan.client_can_retry();
         match result {
             CallResult::Accepted(response) => {
@@ -405,7 +405,7 @@ impl Execution<'_> {
         let update = update.map_err(|error| LeaseEnd::Release(Verdict::Permanent(error.to_string()), None))?;
         let database = &self.committer.database;
         match database.update(&update, self.delivery.deadline.halfway(database.now())).await {
-            Ok(()) => crate::fault::point("http-after-response-stored"),
+            Ok(()) => crate::support::fault::point("http-after-response-stored"),
             Err(error) if error.condition_failed(0) => {
                 let problem = "another delivery has taken over the call".to_owned();
                 return Err(LeaseEnd::Release(Verdict::Transient(problem), None));

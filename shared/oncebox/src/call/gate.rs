@@ -16,7 +16,7 @@ use super::pending::PendingCall;
 use super::state::NextStep;
 use super::{CallResult, CallSender, Execution, Idempotency, OnUnknown, Plan, Target};
 use crate::engine::Verdict;
-use crate::sync::lock;
+use crate::support::sync::lock;
 use crate::time::Deadline;
 
 /// A started call ignores the breaker for this long before its key expires, which is twice the longest retry delay.

@@ -15,7 +15,7 @@ use super::response::Response;
 use crate::effect::error::HandlerError;
 use crate::effect::{Effects, Reads};
 use crate::engine::Verdict;
-use crate::mistakes::{Mistake, Stop};
+use crate::support::mistakes::{Mistake, Stop};
 
 /// How long opening a connection can take, including TLS.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::effect::error::HandlerError;
 use crate::event::inspect;
 use crate::inbox::secrets::{is_secret, is_secret_parameter};
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 use crate::telemetry::redacted_name;
 
 /// Bytes of a request body, which is stored together with the response in one item of at most 400 KB.

@@ -3,7 +3,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use crate::effect::error::HandlerError;
 use crate::event::lenient;
 use crate::event::shape::{self, Mismatch};
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 
 /// Bytes of the values of all headers that are kept.
 const MAX_HEADER_BYTES: usize = 8 * 1024;

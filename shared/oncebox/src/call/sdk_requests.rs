@@ -18,7 +18,7 @@ use hyper_util::client::legacy::Error as HttpError;
 
 use super::error::{CallError, CallFailure};
 use super::plan::MAY_HAVE_RUN;
-use crate::sync::lock;
+use crate::support::sync::lock;
 
 /// The header whose value all attempts of one request share.
 const REQUEST_ID: &str = "amz-sdk-invocation-id";

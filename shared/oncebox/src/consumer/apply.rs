@@ -13,8 +13,8 @@ use crate::effect::error::HandlerError;
 use crate::engine::{Attempt, Committer, Delivery, InboxLookup, MAX_INVOCATION, MessageAction, Verdict};
 use crate::event::{Envelope, Malformed};
 use crate::inbox::{RaisedWindow, Retention, too_old};
-use crate::mistakes::Stop;
 use crate::quarantine::table::Quarantine;
+use crate::support::mistakes::Stop;
 use crate::time::Deadline;
 
 pub(super) struct Processor {
@@ -177,7 +177,7 @@ impl Processor {
         }
 
         let run = |reads| {
-            crate::fault::panic_point("handler-panic");
+            crate::support::fault::panic_point("handler-panic");
             handler.run(reads)
         };
         let has_effects = |work: &Result<Work, _>| work.as_ref().is_ok_and(Work::is_effects);

@@ -21,9 +21,9 @@ use crate::engine::Committer;
 use crate::event::{Envelope, Event};
 use crate::inbox::spans::Spans;
 use crate::inbox::{InboxTable, InboxWindowTooShort, Retention, days, name_problem};
-use crate::mistakes::Mistake;
 use crate::outbox::Outbox;
 use crate::quarantine::table::Quarantine;
+use crate::support::mistakes::Mistake;
 
 const DEFAULT_RETRY_WINDOW: Duration = Duration::from_secs(DEFAULT_RETRY_HOURS as u64 * 3600);
 
@@ -163,7 +163,7 @@ impl Consumer {
             timers: None,
             restore_spans: Spans::default(),
             #[cfg(feature = "fault-injection")]
-            sabotage: crate::fault::Sabotage::default(),
+            sabotage: crate::support::fault::Sabotage::default(),
         };
         let processor = Processor {
             committer,
@@ -567,7 +567,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
 
     /// Breaks the consumer on purpose, to show that the demo's audit finds it.
     #[cfg(feature = "fault-injection")]
-    pub fn sabotage(mut self, sabotage: crate::fault::Sabotage) -> Self {
+    pub fn sabotage(mut self, sabotage: crate::support::fault::Sabotage) -> Self {
         self.inner.processor.committer.sabotage = sabotage;
         self
     }

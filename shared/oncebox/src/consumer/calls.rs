@@ -12,7 +12,7 @@ use crate::effect::Effects;
 use crate::engine::{Attempt, Committer, Delivery, Verdict};
 use crate::event::Envelope;
 use crate::http::{HttpCall, HttpSender, Provider};
-use crate::mistakes::{Mistake, Stop};
+use crate::support::mistakes::{Mistake, Stop};
 
 /// A call that a handler has returned.
 #[derive(Debug)]

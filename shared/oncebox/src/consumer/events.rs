@@ -7,9 +7,9 @@ use super::apply::Processor;
 use super::record::Record;
 use crate::decode::Events;
 use crate::event::{Envelope, Malformed, lenient};
-use crate::json;
 use crate::lambda::drop_panic;
-use crate::mistakes::Stop;
+use crate::support::json;
+use crate::support::mistakes::Stop;
 
 /// The most events in one message. With a timeout of 5 seconds, they need about 200 of the queue's 1,000 deliveries.
 const MAX_EVENTS: usize = 50_000;

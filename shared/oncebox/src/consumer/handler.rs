@@ -12,7 +12,7 @@ use crate::effect::error::{HandlerError, IntoHandlerError};
 use crate::effect::{Change, ConditionalEffect, Effects, Insert, Reads, Upsert, UpsertNext};
 use crate::engine::Delivery;
 use crate::event::{Malformed, Message, shape};
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 #[cfg(feature = "http")]
 use {super::calls::Call, crate::call::ClientCall, crate::http::HttpCall};
 

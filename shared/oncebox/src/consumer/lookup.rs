@@ -7,7 +7,7 @@ use super::groups::BatchEntry;
 use super::invocation::{Invocation, Lookup};
 use crate::dynamodb::store::sharing_reads;
 use crate::engine::InboxLookup;
-use crate::sync::lock;
+use crate::support::sync::lock;
 
 impl Processor {
     /// Reads the rows of messages that are about to run.

@@ -8,9 +8,9 @@ use serde_json::value::RawValue;
 
 use crate::decode::SqsFields;
 use crate::event::{lenient, parse_attributes};
-use crate::json::{self, FromFields, Lenient};
 use crate::lambda::InvocationError;
 use crate::quarantine::age::FIRST_ARRIVAL;
+use crate::support::json::{self, FromFields, Lenient};
 use crate::telemetry::redacted_message;
 
 const NEEDED_SOURCE: &str = "an SQS queue, to which a topic, a bucket, a rule or a pipe can send";

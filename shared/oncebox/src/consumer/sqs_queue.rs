@@ -9,7 +9,7 @@ use tokio::sync::OnceCell;
 
 use super::Queue;
 use crate::Error;
-use crate::sdk::timeouts::for_own_clients;
+use crate::support::sdk::timeouts::for_own_clients;
 
 /// [`Queue`] with the AWS SDK.
 ///

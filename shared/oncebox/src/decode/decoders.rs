@@ -11,7 +11,7 @@ use super::references;
 use super::s3::{event as s3_event, records as s3_records};
 use crate::event::body::event_bus_detail;
 use crate::event::{Envelope, Malformed, lenient, parse_attributes};
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 use crate::telemetry::redacted_message;
 
 /// The events of one message, each of which can be invalid on its own.

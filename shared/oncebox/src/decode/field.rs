@@ -7,7 +7,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use super::message::{RawMessage, SNS_FIELDS, SQS_FIELDS};
 use crate::event::{escape_hash_sign, lenient};
-use crate::json;
+use crate::support::json;
 
 /// Where a decoder finds a value. A text such as `"/order/id"` converts to a [`pointer()`].
 ///

@@ -14,8 +14,8 @@ use super::{references, typos};
 use crate::event::body::event_bus_detail;
 use crate::event::extensions::is_valid_name;
 use crate::event::{BusCopy, Envelope, Origin, lenient};
-use crate::mistakes::Mistake;
-use crate::sync::lock;
+use crate::support::mistakes::Mistake;
+use crate::support::sync::lock;
 use crate::telemetry::redacted_name;
 
 // What reports call the fields.

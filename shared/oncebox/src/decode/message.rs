@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 
 use crate::event::body::{MAX_WRAPPERS, notification};
 use crate::event::{MessageAttributes, lenient, parse_attributes};
-use crate::json;
+use crate::support::json;
 
 /// The fields of an SNS notification that a decoder can name.
 pub(super) const SNS_FIELDS: [&str; 4] = ["Subject", "TopicArn", "MessageId", "Timestamp"];

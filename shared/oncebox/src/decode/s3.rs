@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 
 use super::field::follow;
 use crate::event::{Envelope, lenient};
-use crate::json;
+use crate::support::json;
 
 /// The data of an event that [`s3()`](super::s3()) decodes.
 // The inbox stores a hash of it, so with another field, copies of applied events would be quarantined.

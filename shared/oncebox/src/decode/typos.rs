@@ -10,7 +10,7 @@ use super::field::follow;
 use super::message::RawMessage;
 use crate::event::body::event_bus_detail;
 use crate::event::lenient;
-use crate::json;
+use crate::support::json;
 
 /// Where producers put what describes a message, besides the top level.
 const HEADERS: [&str; 4] = ["meta", "metadata", "header", "headers"];

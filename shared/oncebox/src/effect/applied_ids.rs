@@ -24,7 +24,7 @@ use super::item_update::ItemUpdate;
 use crate::dynamodb::Item;
 use crate::dynamodb::store::attributes::{Attributes, UpdateExpression, number};
 use crate::event::{Envelope, short_hash};
-use crate::sync::lock;
+use crate::support::sync::lock;
 
 /// Begins the attributes in which an item remembers events: `applied_by_{consumer}_{year}_{month}`.
 pub(super) const PREFIX: &str = "applied_by_";

@@ -7,7 +7,7 @@ use crate::dynamodb::store::ConditionalWrite;
 use crate::dynamodb::store::{Checksum, Footprint};
 use crate::dynamodb::table::Outline;
 use crate::dynamodb::{Item, NotAnItem, to_item};
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 use crate::telemetry::redacted_name;
 
 /// Writes the state of one item if its version is newer.

@@ -12,7 +12,7 @@ use crate::dynamodb::table::{Consequence, Intent};
 use crate::effect::{ConditionalEffect, Effects, OnConditionFailed};
 use crate::engine::planner::{FIRST_WRITE, INBOX_ROW, PendingCommit};
 use crate::inbox::TransactionFailure;
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 
 pub(super) const NO_INBOX: &str = "the consumer has no inbox table; set INBOX_TABLE";
 

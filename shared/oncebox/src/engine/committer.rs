@@ -28,7 +28,7 @@ pub(crate) struct Committer {
     pub(crate) timers: Option<Arc<str>>,
     pub(crate) restore_spans: Spans,
     #[cfg(feature = "fault-injection")]
-    pub(crate) sabotage: crate::fault::Sabotage,
+    pub(crate) sabotage: crate::support::fault::Sabotage,
 }
 
 impl Committer {

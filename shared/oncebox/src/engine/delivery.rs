@@ -14,8 +14,8 @@ use crate::effect::Reads;
 use crate::engine::planner::Turn;
 use crate::event::Envelope;
 use crate::inbox::Loss;
-use crate::mistakes::{Mistake, Stop};
 use crate::outbox::Row;
+use crate::support::mistakes::{Mistake, Stop};
 use crate::time::Deadline;
 
 /// Longer than any invocation: Lambda's API reference allows 90 minutes for event source mappings on managed instances.

@@ -20,7 +20,7 @@ use crate::effect::{AppliedIds, Change, ChangeOnce, ConditionalEffect, Effects, 
 use crate::engine::planner::{FIRST_WRITE, INBOX_ROW, PendingCommit};
 use crate::event::{Envelope, short_hash};
 use crate::inbox::TransactionFailure;
-use crate::sync::lock;
+use crate::support::sync::lock;
 
 impl Committer {
     /// Commits an insert or an upsert.
@@ -199,7 +199,7 @@ impl Committer {
             delivery.turn.write(&write, delivery.deadline).await
         };
         let Err(FailedWrite { error, may_be_ours }) = result else {
-            crate::fault::point("consumer-after-commit");
+            crate::support::fault::point("consumer-after-commit");
             return Attempt::Done(Verdict::Applied);
         };
         match error {

@@ -15,7 +15,7 @@ use crate::dynamodb::store::{Address, Footprint, ItemId};
 use crate::dynamodb::table::{Existence, Intent};
 use crate::effect::{ConditionalEffect, WriteKind, is_dated_marker};
 use crate::inbox::{CallReceipt, Loss, Receipt, Redone, Written};
-use crate::sync::lock;
+use crate::support::sync::lock;
 
 /// What a delivery knows about its receipt before the commit.
 #[derive(Debug, Default)]

@@ -14,7 +14,7 @@ use super::{Committer, Delivery, MAX_INVOCATION, Verdict};
 use crate::dynamodb::Item;
 use crate::effect::{ConditionalEffect, Outgoing};
 use crate::inbox::{Difference, Loss, LostCommit, Receipt, Redone, Written, whole_seconds};
-use crate::sync::lock;
+use crate::support::sync::lock;
 
 /// The lost commits that a receipt keeps, so that its row stays within one write unit.
 const MAX_EARLIER: usize = 3;

@@ -3,7 +3,7 @@
 use super::{Committer, Delivery, Verdict, unless_stopped};
 use crate::dynamodb::guard::read_log;
 use crate::effect::ConditionalEffect;
-use crate::mistakes::Stop;
+use crate::support::mistakes::Stop;
 
 /// Keeps the reads and the mistakes of one event apart from those of its batch.
 pub(crate) fn in_event_scope<F: Future>(work: F) -> impl Future<Output = F::Output> {

@@ -14,7 +14,7 @@ use crate::engine::planner::{INBOX_ROW, NotCommitted, PendingCommit};
 use crate::event::{Cause, Emit};
 use crate::inbox::{InboxKey, Receipt};
 use crate::outbox::{Added, Head, NotAdded, continue_chain};
-use crate::sync::lock;
+use crate::support::sync::lock;
 
 /// How many consumers in a row can emit an event because of another one. More are an endless loop, such as that of two
 /// consumers whose events cause each other.
@@ -97,7 +97,7 @@ impl Committer {
             }
         }
 
-        crate::fault::point("consumer-after-commit");
+        crate::support::fault::point("consumer-after-commit");
         lock(delivery.emitted).extend(rows);
         if leaves_newer_timer {
             tracing::warn!(

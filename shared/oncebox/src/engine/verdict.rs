@@ -1,8 +1,8 @@
 use std::fmt;
 
 use crate::effect::error::HandlerError;
-use crate::mistakes::Stop;
 use crate::quarantine::Reason;
+use crate::support::mistakes::Stop;
 use crate::telemetry::redacted_message;
 
 /// The outcome of an event, or of a whole record. Every record of a batch has exactly one.

@@ -11,11 +11,11 @@ use crate::consumer::{self, Builder, Consumer, Queue};
 use crate::dynamodb::{Database, Table};
 #[cfg(feature = "http")]
 use crate::http::{self, HttpTransport, Provider, Transport};
-use crate::mistakes::Mistake;
-use crate::mistakes::report::ALLOW_MISTAKES;
 use crate::outbox::{self, Outbox};
 #[cfg(feature = "relay")]
 use crate::relay::{self, Publisher, Relay, Sweeper};
+use crate::support::mistakes::Mistake;
+use crate::support::mistakes::report::ALLOW_MISTAKES;
 
 /// The settings and clients of a function, from which it is wired. [`run`](crate::run) and the test kit create it.
 ///

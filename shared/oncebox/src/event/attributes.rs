@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::lenient;
-use crate::json;
+use crate::support::json;
 
 /// The attributes of a message, by name.
 pub type MessageAttributes = BTreeMap<String, MessageAttribute>;

@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::{Envelope, Malformed, lenient};
-use crate::json::{self, Text};
+use crate::support::json::{self, Text};
 
 /// How many notifications, JSON strings and EventBridge events can be around an event.
 pub(crate) const MAX_WRAPPERS: usize = 3;

@@ -6,7 +6,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use sha2::{Digest, Sha256};
 
 use super::members::{END, Members, OpenObject};
-use crate::json::{self, Text};
+use crate::support::json::{self, Text};
 
 /// Begins the hash of an object's members. UTF-8 has neither this byte nor the next.
 const HASHED: u8 = 0xFC;

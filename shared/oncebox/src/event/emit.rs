@@ -3,7 +3,7 @@ use serde_json::value::RawValue;
 use super::content::{Canonical, next_token};
 use super::inspect::{self, Unwritable};
 use super::{Cause, Envelope, Event, Extensions};
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 
 /// An event for the outbox, whose data is serialised immediately, while id, time and source are added by the commit.
 ///

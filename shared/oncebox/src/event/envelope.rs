@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use super::extensions::{Extended, Extensions, TIMER_SET_AT};
 use super::identity::{event_key, event_time};
 use super::{Origin, lenient};
-use crate::json;
+use crate::support::json;
 
 /// A CloudEvents 1.0 envelope in structured JSON mode, whose `data` keeps the producer's bytes unchanged.
 ///

@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use super::lenient::without_bom;
-use crate::json::{self, Text};
+use crate::support::json::{self, Text};
 
 /// The extension that lists, separated by commas, which others are message attributes.
 const ATTRIBUTE_LIST: &str = "messageattributes";
@@ -171,7 +171,7 @@ impl Extensions {
             self.list_attribute(name);
         }
         if let Some((extension, _)) = added.next() {
-            crate::mistakes::Mistake::AttributeDropped.report(format_args!(
+            crate::support::mistakes::Mistake::AttributeDropped.report(format_args!(
                 "the emitted event has no room for the inherited message attribute {extension:?}, so a subscription that \
                  filters by it would not get the event"
             ));

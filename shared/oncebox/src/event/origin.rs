@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use serde_json::value::RawValue;
 
-use crate::mistakes::Stop;
+use crate::support::mistakes::Stop;
 
 /// How an event was read from its message.
 #[derive(Clone, Default)]

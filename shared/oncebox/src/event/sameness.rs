@@ -19,7 +19,7 @@ use serde_json::value::RawValue;
 
 use super::content::{Canonical, next_token};
 use super::{Envelope, Origin, lenient, sha256_hex};
-use crate::json;
+use crate::support::json;
 
 /// Hexadecimal digits that are kept of the hash with the subject.
 const SUBJECT_DIGITS: usize = 32;

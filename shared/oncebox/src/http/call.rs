@@ -9,7 +9,7 @@ use crate::call::{CallError, CallResult, Idempotency, MAX_RESPONSE, MAY_HAVE_RUN
 use crate::effect::error::HandlerError;
 use crate::effect::{Effects, Reads};
 use crate::event::lenient;
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 use crate::telemetry::redacted_message;
 
 /// How far from now an epoch time in `Retry-After` can be.

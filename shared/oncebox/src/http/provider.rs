@@ -11,8 +11,8 @@ use crate::call::{Response, Target};
 use crate::config::Reader;
 use crate::effect::error::HandlerError;
 use crate::lambda::drop_panic;
-use crate::mistakes::Mistake;
 use crate::quarantine::truncate;
+use crate::support::mistakes::Mistake;
 
 /// Bytes of a refusal's reason that are kept. The last error of a pending call has room for them and for our own words.
 const MAX_REASON: usize = 200;

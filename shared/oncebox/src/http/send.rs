@@ -12,7 +12,7 @@ use crate::call::pending::PendingCall;
 use crate::call::{CallResult, CallSender, Idempotency, Plan};
 use crate::dynamodb::Database;
 use crate::engine::{RecordTrace, Verdict};
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 use crate::time::Deadline;
 
 pub(crate) struct HttpSender<'a> {

@@ -19,7 +19,7 @@ use super::secret_search::may_have_secret;
 use crate::dynamodb::store::attributes::{Attributes, number, string};
 use crate::dynamodb::{CancelCode, CancelReason, Item};
 use crate::event::{bounded_key, escape_hash_sign, sha256_hex};
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 
 /// Characters of a key.
 const MAX_KEY: usize = 255;

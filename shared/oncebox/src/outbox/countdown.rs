@@ -18,7 +18,7 @@ use super::names::{BODY, CREATED_AT, PK, SK};
 use super::timer::{Scheduling, names};
 use crate::dynamodb::store::attributes::{Attributes, number};
 use crate::dynamodb::{Database, Item};
-use crate::sync::lock;
+use crate::support::sync::lock;
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
 

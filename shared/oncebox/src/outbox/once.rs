@@ -3,7 +3,7 @@
 
 use crate::dynamodb::guard::Run;
 use crate::inbox::{IdempotentRequest, StoredResponse};
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 
 /// A request's use of such a key. Unless it is [kept](Self::keep), the request can try again with that key.
 pub(super) struct KeyUse<'a>(Option<(&'a Run, String)>);

@@ -10,7 +10,7 @@ use crate::dynamodb::store::{Address, ItemId, check_size};
 use crate::effect::{Outgoing, TimerChange};
 use crate::event::Emit;
 use crate::event::extensions::TIMER_SET_AT;
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 
 /// What needs attention when a transaction with events and timers is sent, and after its commit.
 #[derive(Default)]

@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 use super::Destination;
 use crate::config::{parse_value, trim};
 use crate::event::lenient::without_bom;
-use crate::json;
+use crate::support::json;
 
 const SHAPE: &str = "routes must be a JSON object of lists, such as {\"Order\": [\"arn:aws:sns:…\"]}; a destination is an \
     address, or an object such as {\"to\": \"arn:aws:sns:…\", \"max_bytes\": 1048576, \"fair\": true}";

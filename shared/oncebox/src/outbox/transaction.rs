@@ -11,7 +11,7 @@ use crate::effect::Effects;
 use crate::effect::Outgoing;
 use crate::event::{Emit, Event};
 use crate::inbox::IdempotentRequest;
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 
 /// Business writes and the events that announce them, of which [`Outbox::commit`](super::Outbox::commit) writes all or
 /// none.

@@ -15,9 +15,9 @@ use super::{OutboundMessage, PublishError, Publisher};
 use crate::event::Envelope;
 use crate::event::extensions::MAX_ATTRIBUTES;
 use crate::outbox::{Destination, Service, escaped_for_sns};
-use crate::sdk::codes::Code;
-use crate::sdk::timeouts::for_own_clients;
-use crate::sync::lock;
+use crate::support::sdk::codes::Code;
+use crate::support::sdk::timeouts::for_own_clients;
+use crate::support::sync::lock;
 use crate::telemetry::without_values;
 
 /// The error code of SNS and SQS for a request that is too large. Source: errors of `PublishBatch` and

@@ -77,19 +77,19 @@ impl Config {
 impl DirectPublisher for Direct {
     fn publish<'a>(&'a self, outbox: &'a Outbox, rows: &'a [Row], deadline: Deadline) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            crate::fault::point("producer-before-publish");
+            crate::support::fault::point("producer-before-publish");
             let publication = |row: &'a Row| Publication::new(row, outbox.routes.destinations_of(row));
             let mut publications: Vec<_> = rows.iter().map(publication).collect();
             let health = Health::default();
             let sender = Sender { linger: Some(LINGER), ..Sender::new(outbox.database.clone(), Arc::clone(&self.0)) };
             // A quarter of the time is reserved for removing published rows.
             sender.publish(&mut publications, deadline.minus(DIRECT_TIME / 4), &health).await;
-            crate::fault::point("producer-after-publish");
+            crate::support::fault::point("producer-after-publish");
             let mut table = OutboxTable::new(outbox.database.clone(), Arc::clone(&outbox.table), "producer");
             table.keep_days = outbox.keep_days;
             let finished =
                 table.finish(&publications, BTreeSet::new(), deadline, |publication| publication.has_progress()).await;
-            crate::fault::point("producer-after-delete");
+            crate::support::fault::point("producer-after-delete");
             if let Some((position, reason)) = finished.unfinished.first() {
                 let event_id = rows.get(*position).map(|row| &row.event_id);
                 tracing::warn!(

@@ -28,7 +28,7 @@ use crate::dynamodb::{Database, Item, StoreError, WriteError};
 use crate::outbox::fired::FiredTimer;
 use crate::outbox::timer::{DAMAGED_SHARD, Scheduling, due_at, key_of, names, not_built};
 use crate::outbox::{Heads, Row, names::PK};
-use crate::sync::lock;
+use crate::support::sync::lock;
 use crate::telemetry::{Metrics, redacted_message};
 use crate::time::Deadline;
 
@@ -187,12 +187,12 @@ impl Firing<'_> {
             heads.add(&[event], &mut actions, self.database.now()).map_err(not_built)?;
             check_size(&actions)
                 .map_err(|problem| WriteError::Rejected { code: "size".into(), source: problem.into() })?;
-            crate::fault::point("timer-before-fire");
+            crate::support::fault::point("timer-before-fire");
             self.database.transact(&actions, deadline).await
         };
         match sent.await {
             Ok(()) => {
-                crate::fault::point("timer-after-fire");
+                crate::support::fault::point("timer-after-fire");
                 Fate::Fired
             }
             Err(error) if error.condition_failed(0) => Fate::Gone,

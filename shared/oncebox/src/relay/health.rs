@@ -17,7 +17,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use crate::outbox::Destination;
-use crate::sync::lock;
+use crate::support::sync::lock;
 use crate::telemetry::Metrics;
 
 /// The patience with a destination that is not down. It includes the time for a new connection.

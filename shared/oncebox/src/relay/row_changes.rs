@@ -16,7 +16,7 @@ use crate::dynamodb::store::attempts::FEW_REFUSALS;
 use crate::dynamodb::store::attributes::Attributes;
 use crate::dynamodb::{Database, Item, WriteError};
 use crate::outbox::{Head, Row, names};
-use crate::sync::lock;
+use crate::support::sync::lock;
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
 

@@ -4,9 +4,9 @@ use serde::Deserialize;
 use serde::de::MapAccess;
 
 use crate::dynamodb::store::attributes::Attributes;
-use crate::json::{self, FromFields, Lenient};
 use crate::lambda::InvocationError;
 use crate::outbox::{Head, Row};
+use crate::support::json::{self, FromFields, Lenient};
 use crate::telemetry::redacted_message;
 
 const NEEDED_SOURCE: &str = "the DynamoDB stream of the outbox table";

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::sync::lock;
+use crate::support::sync::lock;
 
 /// The longest time that a record of each event type took in this invocation.
 #[derive(Debug, Default)]

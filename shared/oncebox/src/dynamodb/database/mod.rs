@@ -17,9 +17,9 @@ use crate::dynamodb::guard::{Invocations, Run, note_request, read_log};
 use crate::dynamodb::store::attempts::{Attempts, Backoff, FEW_REFUSALS, FailedWrite, Limit, SentWrite};
 use crate::dynamodb::store::layer::{Layer, Layered};
 use crate::dynamodb::store::{Item, Store, StoreError, WriteError};
-use crate::mistakes::MistakeScope;
-use crate::mistakes::report::{MistakeLog, Reporter};
-use crate::scoped::{Scope, Scoped};
+use crate::support::mistakes::MistakeScope;
+use crate::support::mistakes::report::{MistakeLog, Reporter};
+use crate::support::scoped::{Scope, Scoped};
 use crate::time::{Clock, Deadline, IdGenerator, RandomIds, SystemClock};
 
 /// DynamoDB with retries, and with the clock and the ids that everything else uses.

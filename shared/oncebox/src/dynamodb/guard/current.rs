@@ -9,8 +9,8 @@ use futures::future::LocalBoxFuture;
 use super::run::{OpenRun, Owner, RunState};
 use super::{Run, Seen, Sighting};
 use crate::dynamodb::store::item_id::ItemId;
-use crate::scoped::Scope;
-use crate::sync::lock;
+use crate::support::scoped::Scope;
+use crate::support::sync::lock;
 
 /// How many finished reads of a request keep their guards.
 const MAX_FINISHED: usize = 1000;

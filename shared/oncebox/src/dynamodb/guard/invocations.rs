@@ -5,7 +5,7 @@
 use std::sync::{Arc, Mutex};
 
 use super::Run;
-use crate::sync::lock;
+use crate::support::sync::lock;
 
 /// The runs of the requests that a function is serving.
 #[derive(Debug, Default, Clone)]

@@ -15,8 +15,8 @@ use super::Run;
 use super::run::{OutsideRead, Owner};
 use crate::dynamodb::store::item_id::Address;
 use crate::dynamodb::store::{Item, StoreError};
-use crate::mistakes::Mistake;
-use crate::sync::lock;
+use crate::support::mistakes::Mistake;
+use crate::support::sync::lock;
 
 /// A route that only reads can read a whole table. Beyond so many items, a request remembers only their tables.
 const MAX_KEYS: usize = 100;

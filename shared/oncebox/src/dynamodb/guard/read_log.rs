@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use super::{Run, View};
 use crate::dynamodb::store::Item;
 use crate::dynamodb::store::item_id::Address;
-use crate::sync::lock;
+use crate::support::sync::lock;
 
 /// A function can read a whole table. Its first items are enough to find a mistake in its code.
 const MAX_ENTRIES: usize = 1000;

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 
 use super::run::RunState;
 use super::{Run, Sources};
-use crate::sync::lock;
+use crate::support::sync::lock;
 
 tokio::task_local! {
     /// Set while a handler is polled, and `None` inside of its own reads.

@@ -29,7 +29,7 @@ use super::interface::{DUE_AT, DUE_INDEX, DUE_SHARD, PAGE_SIZE, PageRead};
 use super::shared_reads::SharedReads;
 use super::write_headers::WriteHeaders;
 use super::{CancelCode, CancelReason, Item, Page, Query, SentWrite, Store, StoreError, WriteError};
-use crate::sdk::timeouts::{stream_protection, timeouts};
+use crate::support::sdk::timeouts::{stream_protection, timeouts};
 
 /// Sends the requests of a [`Database`](crate::dynamodb::Database) with the AWS SDK.
 #[derive(Debug, Clone)]

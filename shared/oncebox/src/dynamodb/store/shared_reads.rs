@@ -16,7 +16,7 @@ use futures::future::join_all;
 use tokio::sync::oneshot;
 
 use super::Item;
-use crate::sync::lock;
+use crate::support::sync::lock;
 
 /// Keys in one request (`BatchGetItem` in the DynamoDB API reference).
 const MAX_KEYS: usize = 100;

@@ -17,7 +17,7 @@ use crate::dynamodb::store::Item;
 use crate::dynamodb::store::item_id::Address;
 use crate::dynamodb::store::limits::MAX_ACTIONS;
 use crate::dynamodb::store::schema::Schema;
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 
 /// The checks that do not fit into a transaction, which then has none.
 #[derive(Debug, thiserror::Error)]

@@ -25,8 +25,8 @@ use crate::dynamodb::store::item_id::{Address, ItemId, table_of};
 use crate::dynamodb::store::limits::{MAX_BYTES, action_bytes};
 use crate::dynamodb::store::schema::Schema;
 use crate::dynamodb::store::{CancelCode, CancelReason, Item, WriteError};
-use crate::mistakes::{Mistake, Stop};
-use crate::sync::lock;
+use crate::support::mistakes::{Mistake, Stop};
+use crate::support::sync::lock;
 
 /// What is known about one action of the user.
 #[derive(Default)]

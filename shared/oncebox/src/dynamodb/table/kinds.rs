@@ -11,7 +11,7 @@ use super::value::attribute::numeric;
 use super::value::exact::is_long;
 use crate::dynamodb::guard::{Seen, Sighting, View};
 use crate::dynamodb::store::item_id::{Address, is_equal};
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 use crate::telemetry::redacted_name;
 
 /// A change within these decimal places is never the noise of a sum of floats.

@@ -12,7 +12,7 @@ use super::write::{Action, Write};
 use crate::dynamodb::guard::{Seen, read_log};
 use crate::dynamodb::store::item_id::table_name;
 use crate::dynamodb::store::{Address, Item, ItemId};
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 
 /// The length of `2027-01-10T09:30:00`.
 const UP_TO_SECONDS: usize = 19;

@@ -28,7 +28,7 @@ use crate::dynamodb::guard::{Copies, Run, SameItemReads, Seen, Sources};
 use crate::dynamodb::store::ConditionalWrite;
 use crate::dynamodb::store::WriteError;
 use crate::dynamodb::store::attempts::FailedWrite;
-use crate::sync::lock;
+use crate::support::sync::lock;
 use crate::time::Deadline;
 
 /// How long before the deadline the last attempt for a busy item starts.

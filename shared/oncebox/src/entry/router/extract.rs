@@ -14,7 +14,7 @@ use super::layer::Exchange;
 use super::problem::{ApiError, Kind};
 use super::request::parse_body;
 use crate::effect::Reads;
-use crate::sync::lock;
+use crate::support::sync::lock;
 
 /// Who has sent a request, as the route's authorizer or [your own code](Self::set) has verified it.
 ///

@@ -26,9 +26,9 @@ use crate::dynamodb::Database;
 use crate::dynamodb::guard::{Run, read_log};
 use crate::effect::in_route;
 use crate::inbox::{IdempotentRequest, RepeatedRequest};
-use crate::mistakes::report::count_for_alarm;
 use crate::outbox::{CommitError, Outbox, unkeyed};
-use crate::sync::lock;
+use crate::support::mistakes::report::count_for_alarm;
+use crate::support::sync::lock;
 use crate::telemetry::MISTAKES;
 
 /// Bytes of a body that is compared with that of a repeated request. Lambda accepts no larger event.

@@ -12,7 +12,7 @@ use crate::dynamodb::store::item_id::is_equal;
 use crate::dynamodb::store::tokens::{is_keyword, tokens};
 use crate::dynamodb::table::value::attribute::numeric;
 use crate::dynamodb::table::value::outline::Outline;
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 use crate::telemetry::redacted_name;
 
 /// Each operator, and the one that means the same if the two sides are swapped.

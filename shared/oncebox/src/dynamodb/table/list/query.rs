@@ -28,7 +28,7 @@ use crate::dynamodb::guard::{Sighting, View};
 use crate::dynamodb::store::schema::Schema;
 use crate::dynamodb::store::{Address, Item, StoreError};
 use crate::dynamodb::table::{INVALID_KEY, IntoAttribute, Table, from_item};
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 
 /// The `code` of a [`StoreError`] for a token that its list has not returned.
 pub(crate) const INVALID_TOKEN: &str = "token";

@@ -19,7 +19,7 @@ use crate::dynamodb::store::tokens::{clause_of, tokens, words};
 use crate::dynamodb::table::condition::comparison::Condition;
 use crate::dynamodb::table::value::attribute::{next_number, numeric};
 use crate::dynamodb::table::write::{Action, Creation, Edit, Operation, Origin, Parts, Write};
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 
 /// Changes and adds the writes of parents, and returns them with their positions.
 pub(in crate::dynamodb::table) fn raise_parents(

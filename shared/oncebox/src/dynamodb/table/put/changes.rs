@@ -17,7 +17,7 @@ use crate::dynamodb::store::limits::value_bytes;
 use crate::dynamodb::table::row::RowType;
 use crate::dynamodb::table::value::rest;
 use crate::dynamodb::table::write::Edit;
-use crate::mistakes::Mistake;
+use crate::support::mistakes::Mistake;
 use crate::telemetry::redacted_name;
 
 /// More changes would not fit into an update expression. Their guard does not fit either, which stops the put.

@@ -15,7 +15,7 @@ use futures::future::LocalBoxFuture;
 use super::Mistake;
 use super::kinds::Severity;
 use super::report::Reporter;
-use crate::scoped::Scope;
+use crate::support::scoped::Scope;
 
 /// A loop can make a mistake any number of times, and its first reports are enough to find it.
 const MAX_REPORTS: usize = 8;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::Mistake;
 use super::kinds::Severity;
-use crate::sync::lock;
+use crate::support::sync::lock;
 use crate::telemetry::{MISTAKES, Metrics};
 
 /// The setting that lists the names of allowed mistakes.

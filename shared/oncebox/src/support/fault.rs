@@ -97,7 +97,7 @@ mod injected {
 
     fn due(name: &str) -> bool {
         let max = {
-            let mut plans = crate::sync::lock(&PLANS);
+            let mut plans = crate::support::sync::lock(&PLANS);
             let Some(plan) = plans.get_mut(name) else { return false };
             plan.passed += 1;
             (plan.passed % plan.every.max(1) == 0).then_some(plan.max)
