@@ -185,7 +185,7 @@ async fn a_restore_lists_no_refusal_as_a_lost_request() {
     let spans = format!("{backup}/{}", backup + 600 * SECOND).parse().unwrap();
     for (refused_in, count) in [(Some(Place::Closure), 0), (None, 1)] {
         Attempt { refused_in, ..Attempt::FAST }.send(&database, &inbox).await;
-        let lost = oncebox::restore::LostWrite::requests(&database, &inbox, (&spans, SECOND)).await;
+        let lost = oncebox::operations::restore::LostWrite::requests(&database, &inbox, (&spans, SECOND)).await;
         assert_eq!(lost.unwrap().len(), count);
     }
 }

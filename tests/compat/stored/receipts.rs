@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use oncebox::consumer::Consumer;
 use oncebox::dynamodb::Database;
+use oncebox::operations::restore::{self, Answers, Consumers, Restore};
 use oncebox::prelude::*;
-use oncebox::restore::{self, Answers, Consumers, Restore};
 use oncebox::time::Deadline;
 use oncebox_testing::{MemoryStore, SqsBatch, database};
 use serde::{Deserialize, Serialize};

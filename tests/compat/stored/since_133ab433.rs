@@ -8,9 +8,9 @@ use oncebox::config::Reader;
 use oncebox::consumer::Consumer;
 use oncebox::dynamodb::Database;
 use oncebox::effect::{Change, Upsert};
+use oncebox::operations::restore::{self, Answers, Consumers, Decision, Doubt, Lost, Restore, Wait};
 use oncebox::operations::{EnvParts, Wired};
 use oncebox::prelude::*;
-use oncebox::restore::{self, Answers, Consumers, Decision, Doubt, Lost, Restore, Wait};
 use oncebox::time::Deadline;
 use oncebox_testing::{
     HttpRequest, MemoryStore, ScriptedTransport, SqsBatch, aws_config, database, item, number, text,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aws_sdk_dynamodb::types::AttributeValue;
 use jiff::Timestamp;
 use oncebox::consumer::Consumer;
-use oncebox::restore::{Answer, Consumers, Decision, Lost, Request, Restore, Wait};
+use oncebox::operations::restore::{Answer, Consumers, Decision, Lost, Request, Restore, Wait};
 use oncebox::time::Deadline;
 use serde_json::Value;
 

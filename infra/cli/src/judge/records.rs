@@ -1,8 +1,8 @@
 //! What a consumer's tables have about an event, and how far back they reach.
 
 use jiff::Timestamp;
+use oncebox::operations::restore::Spans;
 use oncebox::operations::{Quarantine, StoredEvent};
-use oncebox::restore::Spans;
 
 use crate::aws::Aws;
 use crate::deployment::connections::Connections;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oncebox::restore::Doubt;
+use oncebox::operations::restore::Doubt;
 
 use super::screen::{DRY_RUN, Print, Screen};
 use crate::commands::replay::Forecast;

@@ -21,8 +21,6 @@
 
 #[cfg(feature = "consumer")]
 mod age;
-#[cfg(feature = "operations")]
-pub(crate) mod applied;
 pub(crate) mod format1;
 mod idempotency;
 mod key;

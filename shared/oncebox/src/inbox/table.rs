@@ -145,7 +145,7 @@ impl InboxTable {
     }
 
     /// Returns the primary key of the row whose partition key is `pk`.
-    pub(super) fn item_key(&self, pk: &str) -> Item {
+    pub(crate) fn item_key(&self, pk: &str) -> Item {
         self.key_attributes(pk).collect()
     }
 

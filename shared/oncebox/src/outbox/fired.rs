@@ -178,7 +178,7 @@ impl Condition {
     }
 }
 
-pub(super) fn mark_key(event_id: &str) -> Item {
+pub(crate) fn mark_key(event_id: &str) -> Item {
     strings([(PK, &format!("{MARK_PREFIX}{event_id}")), (SK, "claim")])
 }
 

@@ -42,13 +42,9 @@ mod restored;
 mod routes;
 mod routes_json;
 mod row;
-#[cfg(feature = "relay")]
-pub(crate) mod stored;
 pub(crate) mod timer;
 mod transaction;
 pub(crate) mod unkeyed;
-#[cfg(feature = "operations")]
-pub(crate) mod waiting;
 
 pub use crate::effect::due::Due;
 #[cfg(feature = "consumer")]

@@ -21,7 +21,6 @@ pub(crate) mod age;
 pub(crate) mod final_discard;
 mod message;
 mod message_row;
-pub(crate) mod summary;
 pub(crate) mod table;
 
 pub(crate) use message::{Age, SEVERAL_EVENTS};

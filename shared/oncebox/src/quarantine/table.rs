@@ -34,37 +34,37 @@ const MAX_DETAIL: usize = 16_384;
 const MAX_TEXT: usize = 2048;
 
 /// The attributes of a quarantine row.
-pub(super) mod names {
+pub(crate) mod names {
     /// Partition key: `{owner}#{event key}`, or `{owner}#{received_from}#{message id}`.
-    pub(in crate::quarantine) const PK: &str = "pk";
+    pub(crate) const PK: &str = "pk";
     /// Sort key: a hash of the body, to which rows with parts of a large body add `#` and the number of the part.
-    pub(in crate::quarantine) const SK: &str = "sk";
+    pub(crate) const SK: &str = "sk";
     /// Partition key of the index `by_owner`, which parts do not have.
-    pub(in crate::quarantine) const OWNER: &str = "owner";
+    pub(crate) const OWNER: &str = "owner";
     /// Epoch milliseconds. Sort key of the index `by_owner`.
-    pub(in crate::quarantine) const LAST_FAILED_AT: &str = "last_failed_at";
-    pub(in crate::quarantine) const FIRST_FAILED_AT: &str = "first_failed_at";
-    pub(in crate::quarantine) const RECEIVED_FROM: &str = "received_from";
-    pub(in crate::quarantine) const EVENT_KEY: &str = "event_key";
-    pub(in crate::quarantine) const MESSAGE_ID: &str = "message_id";
-    pub(in crate::quarantine) const EVENT_TYPE: &str = "event_type";
-    pub(in crate::quarantine) const AGGREGATE_ID: &str = "aggregate_id";
-    pub(in crate::quarantine) const MESSAGE_GROUP: &str = "message_group";
-    pub(in crate::quarantine) const REASON: &str = "reason";
-    pub(in crate::quarantine) const DETAIL: &str = "detail";
-    pub(in crate::quarantine) const RECEIVE_COUNT: &str = "receive_count";
-    pub(in crate::quarantine) const TRACEPARENT: &str = "traceparent";
-    pub(in crate::quarantine) const DESTINATIONS: &str = "destinations";
-    pub(in crate::quarantine) const BODY: &str = "body";
+    pub(crate) const LAST_FAILED_AT: &str = "last_failed_at";
+    pub(crate) const FIRST_FAILED_AT: &str = "first_failed_at";
+    pub(crate) const RECEIVED_FROM: &str = "received_from";
+    pub(crate) const EVENT_KEY: &str = "event_key";
+    pub(crate) const MESSAGE_ID: &str = "message_id";
+    pub(crate) const EVENT_TYPE: &str = "event_type";
+    pub(crate) const AGGREGATE_ID: &str = "aggregate_id";
+    pub(crate) const MESSAGE_GROUP: &str = "message_group";
+    pub(crate) const REASON: &str = "reason";
+    pub(crate) const DETAIL: &str = "detail";
+    pub(crate) const RECEIVE_COUNT: &str = "receive_count";
+    pub(crate) const TRACEPARENT: &str = "traceparent";
+    pub(crate) const DESTINATIONS: &str = "destinations";
+    pub(crate) const BODY: &str = "body";
     /// The number of rows with parts of the body, if it is too large for one row.
-    pub(in crate::quarantine) const BODY_PARTS: &str = "body_parts";
+    pub(crate) const BODY_PARTS: &str = "body_parts";
     /// JSON, which can have parts as the body can.
-    pub(in crate::quarantine) const MESSAGE_ATTRIBUTES: &str = "message_attributes";
-    pub(in crate::quarantine) const MESSAGE_ATTRIBUTES_PARTS: &str = "message_attributes_parts";
-    pub(in crate::quarantine) const DECODED_HASH: &str = "decoded_hash";
-    pub(in crate::quarantine) const INBOX_DAYS: &str = "inbox_days";
+    pub(crate) const MESSAGE_ATTRIBUTES: &str = "message_attributes";
+    pub(crate) const MESSAGE_ATTRIBUTES_PARTS: &str = "message_attributes_parts";
+    pub(crate) const DECODED_HASH: &str = "decoded_hash";
+    pub(crate) const INBOX_DAYS: &str = "inbox_days";
     /// Epoch milliseconds.
-    pub(in crate::quarantine) const UNDATED_SINCE: &str = "undated_since";
+    pub(crate) const UNDATED_SINCE: &str = "undated_since";
 }
 
 /// A text that moves to rows of its own if it is too large for the row of its message.
@@ -100,7 +100,7 @@ impl LargeText {
 /// The quarantine table, with the string keys `pk` and `sk`, and an index `by_owner` on `owner` and `last_failed_at`.
 #[derive(Debug, Clone)]
 pub struct Quarantine {
-    pub(super) database: Database,
+    pub(crate) database: Database,
     pub(crate) table: Arc<str>,
 }
 
@@ -168,7 +168,7 @@ impl Quarantine {
     }
 
     /// Reads the row of a message, and loads its parts.
-    pub(super) async fn entry(&self, key: &EntryKey, row: Item) -> Result<Entry, QuarantineError> {
+    pub(crate) async fn entry(&self, key: &EntryKey, row: Item) -> Result<Entry, QuarantineError> {
         let row = upgrade_quarantined(row);
         let body = self.text(&BODY, key, &row).await?.ok_or(QuarantineError::Unreadable(names::BODY))?;
         let message = read(&row, body, self.text(&ATTRIBUTES, key, &row).await?.as_deref())?;
@@ -343,7 +343,7 @@ impl EntryKey {
         Self { pk: message.partition_key(), sk: message.sort_key() }
     }
 
-    pub(super) fn item(&self) -> Item {
+    pub(crate) fn item(&self) -> Item {
         strings([(names::PK, &self.pk), (names::SK, &self.sk)])
     }
 }

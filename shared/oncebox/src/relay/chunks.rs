@@ -12,15 +12,15 @@ use crate::outbox::names;
 const MAX_CARRIED_PAGES: usize = 10;
 
 /// The rows that can be published after one more page was read, which can be none.
-pub(super) struct Chunk {
-    pub(super) items: Vec<Item>,
+pub(crate) struct Chunk {
+    pub(crate) items: Vec<Item>,
     /// The size of the page.
     pub(super) read: usize,
     /// The key from which a later read continues after the items, unless there are none or the table has ended.
     pub(super) end: Option<Item>,
     pub(super) is_last: bool,
     /// Whether the aggregate of the last item can continue in the next chunk.
-    pub(super) is_split: bool,
+    pub(crate) is_split: bool,
 }
 
 #[derive(Default)]
@@ -30,7 +30,7 @@ struct Carried {
 }
 
 /// Returns a chunk for each page that `read` returns, from `start` to the last page or the first error.
-pub(super) fn chunks<F: Future<Output = Result<Page, StoreError>>>(
+pub(crate) fn chunks<F: Future<Output = Result<Page, StoreError>>>(
     start: Option<Item>,
     read: impl Fn(Option<Item>) -> F + Copy,
 ) -> impl Stream<Item = Result<Chunk, StoreError>> {

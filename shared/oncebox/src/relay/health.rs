@@ -35,7 +35,7 @@ const MAX_LOST_TIME: Duration = Duration::from_secs(2);
 
 /// What the destinations did in an invocation. The pages of a sweep share it.
 #[derive(Debug, Default)]
-pub(super) struct Health {
+pub(crate) struct Health {
     totals: Mutex<BTreeMap<Destination, Totals>>,
     /// Only the relay has them, because only it can leave rows to the sweeper.
     outages: Option<Outages>,

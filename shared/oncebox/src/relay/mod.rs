@@ -18,21 +18,19 @@
 
 #[cfg(feature = "aws")]
 mod aws_publisher;
-mod chunks;
+pub(crate) mod chunks;
 mod config;
 mod direct;
 mod due;
 mod firing;
-mod health;
-mod order;
-mod publication;
+pub(crate) mod health;
+pub(crate) mod order;
+pub(crate) mod publication;
 mod publisher;
 #[expect(clippy::module_inception, reason = "the relay itself")]
 mod relay;
-pub(crate) mod replay;
-mod replay_order;
 mod row_changes;
-mod sender;
+pub(crate) mod sender;
 mod stream;
 mod sweep;
 mod sweeper;

@@ -12,7 +12,7 @@ use crate::outbox::head::split_position;
 
 /// What a row says about its place. A row with the default keeps its place.
 #[derive(Default)]
-pub(super) struct Rank {
+pub(crate) struct Rank {
     numbered: Option<Numbered>,
     commit_position: Option<String>,
     /// Whether only its own record, or its id, has given the row its place.
@@ -21,7 +21,7 @@ pub(super) struct Rank {
 
 impl Rank {
     /// `follows_head` says that the relay has just received the row from its head, or that the row waits for that.
-    pub(super) fn of(row: &Row, follows_head: bool) -> Self {
+    pub(crate) fn of(row: &Row, follows_head: bool) -> Self {
         Self {
             numbered: row.sequence.map(|sequence| Numbered { sequence, time: row.written_at() }),
             commit_position: row.commit_position.clone(),
@@ -31,7 +31,7 @@ impl Rank {
 }
 
 /// Sorts the rows of one aggregate.
-pub(super) fn in_order<T>(mut rows: Vec<(T, Rank)>, arrival: Arrival) -> Vec<T> {
+pub(crate) fn in_order<T>(mut rows: Vec<(T, Rank)>, arrival: Arrival) -> Vec<T> {
     if rows.iter().any(|(_, rank)| rank.is_estimated) {
         rows = in_sequence(rows, arrival, |(_, rank)| rank.numbered);
     }

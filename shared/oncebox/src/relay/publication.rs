@@ -9,22 +9,22 @@ const UNREADABLE_ATTRIBUTES: &str = "the body names message attributes, but is n
     filter would drop the event without them, so edit the body and redrive it";
 
 /// FIFO destinations that have not accepted a row, each with the row's aggregate.
-pub(super) type Blocked = HashSet<(Destination, String)>;
+pub(crate) type Blocked = HashSet<(Destination, String)>;
 
 /// A row with the state of each destination.
 #[derive(Debug)]
-pub(super) struct Publication<'a> {
-    pub(super) row: &'a Row,
+pub(crate) struct Publication<'a> {
+    pub(crate) row: &'a Row,
     /// Empty if the row has no route, so that it stays in the outbox until it has one.
     pub(super) destinations: &'a [Destination],
-    pub(super) states: Vec<RowState>,
+    pub(crate) states: Vec<RowState>,
     /// The row's place in the stream, which only the relay knows.
     pub(super) place: Option<Place<'a>>,
 }
 
 /// The state of a row at one destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum RowState {
+pub(crate) enum RowState {
     /// To be sent. Afterwards, it means that the time ran out or that an earlier row of the aggregate was not accepted.
     Unsent,
     /// Not to be sent now, for example because the destination is down.
@@ -37,7 +37,7 @@ pub(super) enum RowState {
 
 /// What happens to a row after it was sent.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     /// Every destination accepted it.
     Published,
     /// A destination rejected it permanently, so it waits for a person.
@@ -47,7 +47,7 @@ pub(super) enum Outcome {
 }
 
 impl<'a> Publication<'a> {
-    pub(super) fn new(row: &'a Row, destinations: &'a [Destination]) -> Self {
+    pub(crate) fn new(row: &'a Row, destinations: &'a [Destination]) -> Self {
         let accepted = row.accepted.as_deref().unwrap_or_default();
         let is_accepted = |destination: &Destination| accepted.iter().any(|address| address == destination.address());
         let state = |destination| match is_accepted(destination) {
@@ -59,7 +59,7 @@ impl<'a> Publication<'a> {
     }
 
     /// Makes the row wait at the destinations that have not accepted an earlier row of its aggregate.
-    pub(super) fn behind(mut self, blocked: &Blocked) -> Self {
+    pub(crate) fn behind(mut self, blocked: &Blocked) -> Self {
         let aggregate = &self.row.aggregate;
         self.hold_back(|destination| blocked.contains(&(destination.clone(), aggregate.clone())));
         self
@@ -75,11 +75,11 @@ impl<'a> Publication<'a> {
     }
 
     /// Returns where later rows must wait for this one.
-    pub(super) fn blocks(&self) -> impl Iterator<Item = (Destination, String)> {
+    pub(crate) fn blocks(&self) -> impl Iterator<Item = (Destination, String)> {
         self.missing_fifo().map(|destination| (destination.clone(), self.row.aggregate.clone()))
     }
 
-    pub(super) fn outcome(&self) -> Outcome {
+    pub(crate) fn outcome(&self) -> Outcome {
         if self.destinations.is_empty() {
             return Outcome::Unfinished(format!("there is no route {:?} in ROUTES", self.row.route));
         }
@@ -161,11 +161,11 @@ impl<'a> Publication<'a> {
     }
 
     /// Returns whether a destination has accepted the row since it was read.
-    pub(super) fn has_progress(&self) -> bool {
+    pub(crate) fn has_progress(&self) -> bool {
         self.accepted() != self.row.accepted.as_deref().unwrap_or_default()
     }
 
-    pub(super) fn not_accepted(&self) -> Vec<String> {
+    pub(crate) fn not_accepted(&self) -> Vec<String> {
         self.addresses(|state| *state != RowState::Accepted)
     }
 

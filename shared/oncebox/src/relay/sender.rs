@@ -36,20 +36,20 @@ const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(1900);
 
 /// Publishes rows.
 #[derive(Debug, Clone)]
-pub(super) struct Sender {
-    pub(super) database: Database,
-    pub(super) publisher: Arc<dyn Publisher>,
+pub(crate) struct Sender {
+    pub(crate) database: Database,
+    pub(crate) publisher: Arc<dyn Publisher>,
     /// The id of a replay, which FIFO destinations need to accept a message again.
-    pub(super) replay_id: Option<String>,
+    pub(crate) replay_id: Option<String>,
     /// The message group of a redriven message (default: that of the row).
-    pub(super) message_group: Option<String>,
+    pub(crate) message_group: Option<String>,
     /// The message attributes of a redriven message (default: those of the row).
-    pub(super) original_attributes: Option<MessageAttributes>,
+    pub(crate) original_attributes: Option<MessageAttributes>,
     /// How often a message is sent to a FIFO destination, where later ones depend on it.
-    pub(super) fifo_attempts: u32,
-    pub(super) arrival: Arrival,
+    pub(crate) fifo_attempts: u32,
+    pub(crate) arrival: Arrival,
     /// How long a request continues in the background after its timeout. Without it, the request is cancelled.
-    pub(super) linger: Option<Duration>,
+    pub(crate) linger: Option<Duration>,
 }
 
 /// Rows that are sent one after the other: those of an aggregate for a FIFO destination, or a single row.
@@ -96,7 +96,7 @@ struct Sending<'a> {
 }
 
 impl Sender {
-    pub(super) fn new(database: Database, publisher: Arc<dyn Publisher>) -> Self {
+    pub(crate) fn new(database: Database, publisher: Arc<dyn Publisher>) -> Self {
         Self {
             database,
             publisher,
@@ -110,7 +110,7 @@ impl Sender {
     }
 
     /// Sends every row to its destinations, until `deadline`.
-    pub(super) async fn publish(&self, publications: &mut [Publication<'_>], deadline: Deadline, health: &Health) {
+    pub(crate) async fn publish(&self, publications: &mut [Publication<'_>], deadline: Deadline, health: &Health) {
         // In order, so that a simulation can repeat a run.
         let mut destinations: BTreeSet<&Destination> = BTreeSet::new();
         destinations.extend(publications.iter().flat_map(|publication| publication.destinations));

@@ -5,7 +5,7 @@ use oncebox::effect::{Change, Insert, Upsert, UpsertNext};
 use oncebox::inbox::InboxLayout::{Both, Plain, Prefixed, Spread};
 use oncebox::inbox::InboxTable;
 use oncebox::operations::AppliedEvent;
-use oncebox::restore::{LostWrite, Spans};
+use oncebox::operations::restore::{LostWrite, Spans};
 use oncebox_testing::Fault;
 use tokio::time::sleep;
 

@@ -1,6 +1,6 @@
 //! What a restore must remember of an earlier one, and what it must forget.
 
-use oncebox::restore::{Doubt, Wait};
+use oncebox::operations::restore::{Doubt, Wait};
 
 use super::counter::{redo, restore_same, send, shop};
 use super::shop::Shop;

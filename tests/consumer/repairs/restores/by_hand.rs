@@ -1,6 +1,6 @@
 //! Events whose writes the operator makes, which the command cannot check.
 
-use oncebox::restore::Doubt;
+use oncebox::operations::restore::Doubt;
 use oncebox_testing::{Fault, Operation};
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use oncebox::consumer::HandlerError;
 use oncebox::dynamodb::Table;
 use oncebox::effect::{Effects, Reads};
 use oncebox::event::Message;
-use oncebox::restore::{Spans, Wait};
+use oncebox::operations::restore::{Spans, Wait};
 use oncebox_testing::text;
 use serde::Deserialize;
 use serde_json::{Value, json};

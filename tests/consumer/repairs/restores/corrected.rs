@@ -1,7 +1,7 @@
 //! A deployment has written wrong values, and the corrected handler redoes its events.
 
+use oncebox::operations::restore::{Doubt, Lost, Wait};
 use oncebox::prelude::*;
-use oncebox::restore::{Doubt, Lost, Wait};
 use oncebox_tests::Paid;
 use serde_json::Value;
 

@@ -11,7 +11,7 @@ use oncebox::dynamodb::Table;
 use oncebox::effect::{Change, Effects, Insert, OnConditionFailed, Reads};
 use oncebox::event::Message;
 use oncebox::http::{HttpCall, Request};
-use oncebox::restore::Doubt;
+use oncebox::operations::restore::Doubt;
 use oncebox_testing::{item, number, text};
 use oncebox_tests::sdk_put;
 use serde::{Deserialize, Serialize};

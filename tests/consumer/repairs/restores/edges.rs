@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oncebox::restore::{Doubt, Lost, Wait};
+use oncebox::operations::restore::{Doubt, Lost, Wait};
 
 use super::counter::{redo, send, shop};
 use super::shop::{Shop, wait};

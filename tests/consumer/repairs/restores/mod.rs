@@ -25,7 +25,7 @@ use std::time::Duration;
 use oncebox::config::Reader;
 use oncebox::consumer::Config;
 use oncebox::inbox::{InboxLayout, InboxTable};
-use oncebox::restore::{Decision, Spans, Wait};
+use oncebox::operations::restore::{Decision, Spans, Wait};
 use oncebox_testing::{Operation, SqsBatch, text};
 use oncebox_tests::{Behaviour, Work};
 use serde_json::json;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oncebox::restore::{Doubt, Wait};
+use oncebox::operations::restore::{Doubt, Wait};
 use oncebox_testing::{SqsBatch, text};
 use serde_json::{Value, json};
 

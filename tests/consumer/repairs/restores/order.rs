@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use oncebox::dynamodb::CancelCode;
 use oncebox::inbox::Retention;
-use oncebox::restore::Wait;
+use oncebox::operations::restore::Wait;
 use oncebox_testing::{Fault, Operation, SqsBatch, item, text};
 use oncebox_tests::Behaviour;
 use serde_json::json;

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use oncebox::restore::{Answers, Consumers, Decision, Doubt, Request, Wait};
+use oncebox::operations::restore::{Answers, Consumers, Decision, Doubt, Request, Wait};
 use oncebox_testing::SqsBatch;
 use serde_json::json;
 

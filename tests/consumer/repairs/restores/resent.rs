@@ -1,7 +1,7 @@
 //! Lost events that no outbox keeps, and that their sender repeats.
 
 use oncebox::inbox::{InboxLayout, InboxTable};
-use oncebox::restore::{Spans, UnmatchedRows};
+use oncebox::operations::restore::{Spans, UnmatchedRows};
 use serde_json::json;
 
 use super::shop::{Shop, TIMEOUT, event};

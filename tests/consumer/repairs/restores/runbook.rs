@@ -4,7 +4,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use oncebox::restore::{Lost, Spans, Wait};
+use oncebox::operations::restore::{Lost, Spans, Wait};
 use serde_json::{Value, json};
 
 use super::shop::{Shop, TIMEOUT, event, wait};

@@ -8,7 +8,7 @@ use oncebox::consumer::{Config, HandlerError};
 use oncebox::dynamodb::Table;
 use oncebox::effect::{Effects, Reads};
 use oncebox::event::Message;
-use oncebox::restore::{Spans, Wait};
+use oncebox::operations::restore::{Spans, Wait};
 use oncebox_testing::text;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -238,18 +238,22 @@ struct Inexact<'a> {
 }
 
 impl Inexact<'_> {
-    async fn run(&self, decide: impl Fn(usize) -> Option<oncebox::restore::Decision>) -> Vec<String> {
-        let mut restore = oncebox::restore::Restore::default();
+    async fn run(&self, decide: impl Fn(usize) -> Option<oncebox::operations::restore::Decision>) -> Vec<String> {
+        let mut restore = oncebox::operations::restore::Restore::default();
         restore.find(self, ("shop", false), self.shop.kept.iter().map(|body| json!(body))).await.unwrap();
         let left = restore.run(self, |event| decide(event.answer.id.parse().ok()?)).await.unwrap();
         left.into_iter().map(|event| event.answer.id).collect()
     }
 }
 
-impl oncebox::restore::Consumers for Inexact<'_> {
+impl oncebox::operations::restore::Consumers for Inexact<'_> {
     type Error = String;
 
-    async fn ask(&self, _: &str, request: &oncebox::restore::Request) -> oncebox::restore::Answers {
+    async fn ask(
+        &self,
+        _: &str,
+        request: &oncebox::operations::restore::Request,
+    ) -> oncebox::operations::restore::Answers {
         let builder = self.shop.builder("shop").inexact_restore_span(self.span.0, Duration::from_mins(1), self.span.1);
         builder.build().unwrap().answer_restore(request, self.shop.deadline()).await
     }

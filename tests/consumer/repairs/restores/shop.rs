@@ -11,8 +11,8 @@ use oncebox::effect::{Change, Effects, Insert, OnConditionFailed, Reads, Upsert}
 use oncebox::event::Message;
 use oncebox::http::{HttpCall, OnUnknown, Provider, Request};
 use oncebox::inbox::InboxTable;
+use oncebox::operations::restore::{self, Answer, Consumers, Decision, Lost, Restore, Wait};
 use oncebox::outbox::{Format, Outbox};
-use oncebox::restore::{self, Answer, Consumers, Decision, Lost, Restore, Wait};
 use oncebox::time::Deadline;
 use oncebox_testing::{MemoryStore, ScriptedStore, SqsBatch, database, item, number, text};
 use oncebox_tests::{FakeProvider, Paid};

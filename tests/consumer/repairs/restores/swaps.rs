@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oncebox::restore::Wait;
+use oncebox::operations::restore::Wait;
 use oncebox_testing::text;
 
 use super::counter::{race, restore_same, shop};

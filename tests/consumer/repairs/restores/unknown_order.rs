@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oncebox::restore::Doubt;
+use oncebox::operations::restore::Doubt;
 use serde_json::json;
 
 use super::counter::{body, redo, reorder, sell, send, shop, step};

@@ -6,7 +6,7 @@ use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::decode;
 use oncebox::effect::{Change, OnConditionFailed};
 use oncebox::event::Message;
-use oncebox::restore::{Answers, Consumers, Request, Spans, Wait};
+use oncebox::operations::restore::{Answers, Consumers, Request, Spans, Wait};
 use oncebox_testing::{item, number, text};
 use serde_json::json;
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use oncebox::operations::final_discard::{Answer, Cause, Report, Request};
+use oncebox::operations::restore::{self, Consumers, Restore};
 use oncebox::operations::{Entry, Quarantine};
-use oncebox::restore::{self, Consumers, Restore};
 use oncebox::time::Deadline;
 
 use super::audit::Meeting;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use oncebox::dynamodb::Item;
 use oncebox::event::Envelope;
+use oncebox::operations::restore::{Answer, Consumers, Decision, Lost, Request, Restore, Wait};
 use oncebox::operations::{Quarantine, Replay, Selection};
 use oncebox::quarantine::Reason;
-use oncebox::restore::{Answer, Consumers, Decision, Lost, Request, Restore, Wait};
 use oncebox::time::Deadline;
 use oncebox_testing::SqsBatch;
 

@@ -1,7 +1,7 @@
 //! The options that turn a replay into the redo after a restore.
 
 use clap::Args;
-use oncebox::restore::Decision;
+use oncebox::operations::restore::Decision;
 
 use crate::shell::Options;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use indicatif::ProgressBar;
 use jiff::Timestamp;
-use oncebox::restore::{Answer, Consumers, Decision, Lost, Request, Restore, Spans};
+use oncebox::operations::restore::{Answer, Consumers, Decision, Lost, Request, Restore, Spans};
 use serde_json::Value;
 
 use super::losses::Producers;

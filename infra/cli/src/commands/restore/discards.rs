@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use oncebox::dynamodb::Item;
-use oncebox::restore::{Lost, LostWrite, Restore};
+use oncebox::operations::restore::{Lost, LostWrite, Restore};
 use serde::Serialize;
 
 use crate::tables::audit;

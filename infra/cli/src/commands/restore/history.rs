@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use oncebox::restore::Spans;
+use oncebox::operations::restore::Spans;
 
 use crate::aws::Aws;
 use crate::deployment::system::{Function, Setting};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use oncebox::inbox::InboxTable;
-use oncebox::restore::{LostWrite, MarkedTables, Resent, Restore, Spans, UnmatchedRows, marked_request};
+use oncebox::operations::restore::{LostWrite, MarkedTables, Resent, Restore, Spans, UnmatchedRows, marked_request};
 
 use super::losses::Producers;
 use crate::aws::Aws;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use oncebox::operations::StoredEvent;
-use oncebox::restore::{LostWrite, Spans};
+use oncebox::operations::restore::{LostWrite, Spans};
 use serde::Serialize;
 
 use super::spans::spans_of;

@@ -4,7 +4,7 @@
 //! A later end of the span loses these rows. It also loses those whose writes the restored tables have, so after any such
 //! write, the tables must be restored again.
 
-use oncebox::restore::{MarkedTables, Spans};
+use oncebox::operations::restore::{MarkedTables, Spans};
 
 use super::history::Redo;
 use super::inbox::Marks;

@@ -18,7 +18,7 @@ mod selection;
 mod spans;
 mod tables;
 
-use oncebox::restore::{Lost, Restore};
+use oncebox::operations::restore::{Lost, Restore};
 
 use self::consumers::Functions;
 pub(crate) use self::discards::Discarded;

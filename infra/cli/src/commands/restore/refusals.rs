@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oncebox::restore::{Lost, Spans};
+use oncebox::operations::restore::{Lost, Spans};
 
 use super::history::Lacking;
 use super::report::Restored;

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{BufRead, BufReader, Seek, Write};
 
-use oncebox::restore::Restore;
+use oncebox::operations::restore::Restore;
 
 use crate::failure::Failure;
 

@@ -1,6 +1,6 @@
 //! The report of a restore, and the question that follows its forecast.
 
-use oncebox::restore::{Doubt, Lost, Resent, Restore, Wait};
+use oncebox::operations::restore::{Doubt, Lost, Resent, Restore, Wait};
 use serde::Serialize;
 
 use super::discards::Discarded;

@@ -5,9 +5,9 @@ use std::pin::pin;
 
 use futures::stream::{self, TryStreamExt};
 use oncebox::dynamodb::Item;
+use oncebox::operations::restore::{Found, Restore};
 use oncebox::operations::{Quarantine, Selection, StoredEvent};
 use oncebox::outbox::Routes;
-use oncebox::restore::{Found, Restore};
 use serde_json::Value;
 
 use super::consumers::Functions;

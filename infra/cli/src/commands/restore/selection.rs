@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oncebox::restore::{Decision, Lost, Wait};
+use oncebox::operations::restore::{Decision, Lost, Wait};
 
 use crate::commands::events::Events;
 use crate::commands::replay::Replay;

@@ -1,6 +1,6 @@
 //! Reads `RESTORE_SPAN`, which consumers and producers can have.
 
-use oncebox::restore::Spans;
+use oncebox::operations::restore::Spans;
 
 use crate::aws::Aws;
 use crate::deployment::system::{Function, Setting};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aws_sdk_dynamodb::types::{PointInTimeRecoveryStatus, TableDescription};
 use jiff::Timestamp;
-use oncebox::restore::Spans;
+use oncebox::operations::restore::Spans;
 use serde::Serialize;
 
 use super::history::last_other_restore;

@@ -6,7 +6,9 @@ use std::sync::atomic::Ordering;
 
 use oncebox::dynamodb::{Item, Store};
 use oncebox::inbox::InboxTable;
-use oncebox::restore::{Answer, Consumers, Decision, Doubt, Lost, LostWrite, Request, Restore, Spans, Wait};
+use oncebox::operations::restore::{
+    Answer, Consumers, Decision, Doubt, Lost, LostWrite, Request, Restore, Spans, Wait,
+};
 use oncebox::time::Deadline;
 use oncebox_testing::{item, text};
 

@@ -5,21 +5,21 @@ use std::time::Duration;
 use futures::StreamExt;
 use jiff::Timestamp;
 
-use super::Publisher;
-use super::chunks::chunks;
-use super::health::Health;
-use super::publication::{Blocked, Outcome, Publication, RowState};
 use super::replay_order::{OrderedItem, steps};
-use super::sender::Sender;
 use crate::dynamodb::store::attributes::{Attributes, strings};
 use crate::dynamodb::{Database, Item, Page, Query, StoreError};
 use crate::event::{Envelope, Extensions, MessageAttribute, MessageAttributes};
-use crate::outbox::stored::StoredEvent;
+use crate::operations::stored::StoredEvent;
 use crate::outbox::timer::key_of;
 use crate::outbox::{Destination, Head, InvalidRoutes, Routes, Row, names};
 use crate::quarantine::QuarantinedMessage;
 use crate::quarantine::age::{FIRST_ARRIVAL, Undated};
 use crate::quarantine::table::{Entry, Quarantine, QuarantineError};
+use crate::relay::Publisher;
+use crate::relay::chunks::chunks;
+use crate::relay::health::Health;
+use crate::relay::publication::{Blocked, Outcome, Publication, RowState};
+use crate::relay::sender::Sender;
 use crate::time::Deadline;
 
 /// The default pace, in rows per second.

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::fired::{FiredTimer, mark_key};
-use super::names::{BODY, CREATED_AT, EVENT_TYPE, PK, ROUTE, SK};
-use super::timer::{DAMAGED_SHARD, Scheduling, due_at, key_of, names, not_built};
 use crate::dynamodb::store::PAGE_SIZE;
 use crate::dynamodb::store::attributes::{Attributes, UpdateExpression, number, string, strings};
 use crate::dynamodb::{Database, Item, Page, Query, StoreError, WriteError};
 use crate::effect::TimerKey;
 use crate::event::Envelope;
+use crate::outbox::fired::{FiredTimer, mark_key};
+use crate::outbox::names::{BODY, CREATED_AT, EVENT_TYPE, PK, ROUTE, SK};
+use crate::outbox::timer::{DAMAGED_SHARD, Scheduling, due_at, key_of, names, not_built};
 use crate::time::Deadline;
 
 const CONCURRENT_READS: usize = 16;

@@ -2,6 +2,19 @@
 //!
 //! The command-line tool `oncebox` is made of these items, and does the same without a program of your own.
 
+mod applied;
+mod replay;
+mod replay_order;
+pub mod restore;
+mod stored;
+mod summary;
+mod waiting;
+
+pub use self::applied::AppliedEvent;
+pub use self::replay::{RedriveError, Replay, Replayed, Selection};
+pub use self::stored::StoredEvent;
+pub use self::summary::{Summary, SummaryPage};
+pub use self::waiting::{Timer, TimerPage, Timers};
 pub use crate::call::pending::{PendingCall, PendingCallError, PendingCalls, Resolution};
 pub use crate::call::state::{Advice, CallState};
 pub use crate::consumer::config::DEFAULT_RETRY_HOURS;
@@ -9,12 +22,7 @@ pub use crate::consumer::schedule::retry_delay::check_receive_count;
 #[cfg(feature = "aws")]
 pub use crate::entry::{EnvParts, Invoke, Wired};
 pub use crate::event::identity::{event_key, event_time};
-pub use crate::inbox::applied::AppliedEvent;
-pub use crate::outbox::stored::StoredEvent;
-pub use crate::outbox::waiting::{Timer, TimerPage, Timers};
-pub use crate::quarantine::summary::{Summary, SummaryPage};
 pub use crate::quarantine::table::{Entry, EntryKey, Quarantine, QuarantineError};
-pub use crate::relay::replay::{RedriveError, Replay, Replayed, Selection};
 pub use crate::support::mistakes::report::MistakeLog;
 
 /// The request and the answers of `oncebox quarantine discard --final`. This is not a stable interface.

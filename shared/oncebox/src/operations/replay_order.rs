@@ -5,11 +5,11 @@
 
 use std::borrow::Cow;
 
-use super::order::{Rank, in_order};
 use crate::dynamodb::Item;
 use crate::dynamodb::store::attributes::Attributes;
 use crate::event::order::Arrival;
 use crate::outbox::{Row, names};
+use crate::relay::order::{Rank, in_order};
 
 /// An item in the order of a replay.
 pub(super) struct OrderedItem<'a> {

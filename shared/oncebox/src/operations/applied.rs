@@ -1,7 +1,7 @@
-use super::row;
-use super::{InboxTable, Receipt};
 use crate::dynamodb::store::attributes::Attributes;
 use crate::dynamodb::{Database, StoreError};
+use crate::inbox::row;
+use crate::inbox::{InboxTable, Receipt};
 
 /// An event that a consumer has applied, as its inbox row says.
 #[derive(Debug, Clone, PartialEq, Eq)]

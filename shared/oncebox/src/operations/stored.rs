@@ -1,10 +1,10 @@
 use jiff::Timestamp;
 
-use super::head::split_position;
-use super::{Row, names};
 use crate::dynamodb::Item;
 use crate::dynamodb::store::attributes::Attributes;
 use crate::event::Envelope;
+use crate::outbox::head::split_position;
+use crate::outbox::{Row, names};
 
 /// An event in the outbox table.
 #[derive(Clone, PartialEq, Eq, derive_more::Debug)]

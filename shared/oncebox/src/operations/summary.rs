@@ -1,10 +1,10 @@
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::table::{Entry, EntryKey, Quarantine, QuarantineError, names};
-use super::{Reason, SEVERAL_EVENTS};
 use crate::dynamodb::store::attributes::Attributes;
 use crate::dynamodb::{Item, Page, Query, StoreError};
 use crate::inbox::format1::{self, upgrade_quarantined};
+use crate::quarantine::table::{Entry, EntryKey, Quarantine, QuarantineError, names};
+use crate::quarantine::{Reason, SEVERAL_EVENTS};
 
 /// Entries that are read at the same time, if the index does not have all attributes.
 const CONCURRENT_READS: usize = 16;
