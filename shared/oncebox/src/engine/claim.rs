@@ -1,6 +1,6 @@
 //! Decides whether the event of a timer takes effect, or whether a cancel or a new due time has come first.
 //!
-//! The consumer reads the timer's [fired row](crate::outbox::fired) before the handler runs:
+//! The consumer reads the timer's [fired row](crate::outbox::timer::fired) before the handler runs:
 //!
 //! | It finds | The event is | Its commit |
 //! |---|---|---|
@@ -23,7 +23,7 @@ use super::Verdict;
 use crate::dynamodb::Item;
 use crate::dynamodb::store::Address;
 use crate::effect::Outgoing;
-use crate::outbox::fired::{Condition, FiredTimer};
+use crate::outbox::timer::fired::{Condition, FiredTimer};
 
 /// What a delivery knows about the timer that has fired its event.
 #[derive(Debug, Clone)]

@@ -10,7 +10,7 @@ use crate::dynamodb::store::attributes::{Attributes, strings};
 use crate::dynamodb::{Database, Item, Page, Query, StoreError};
 use crate::event::{Envelope, Extensions, MessageAttribute, MessageAttributes};
 use crate::operations::stored::StoredEvent;
-use crate::outbox::timer::key_of;
+use crate::outbox::timer::row::key_of;
 use crate::outbox::{Destination, Head, InvalidRoutes, Routes, Row, names};
 use crate::quarantine::QuarantinedMessage;
 use crate::quarantine::age::{FIRST_ARRIVAL, Undated};

@@ -11,9 +11,9 @@ use crate::dynamodb::store::attributes::{Attributes, UpdateExpression, number, s
 use crate::dynamodb::{Database, Item, Page, Query, StoreError, WriteError};
 use crate::effect::TimerKey;
 use crate::event::Envelope;
-use crate::outbox::fired::{FiredTimer, mark_key};
 use crate::outbox::names::{BODY, CREATED_AT, EVENT_TYPE, PK, ROUTE, SK};
-use crate::outbox::timer::{DAMAGED_SHARD, Scheduling, due_at, key_of, names, not_built};
+use crate::outbox::timer::fired::{FiredTimer, mark_key};
+use crate::outbox::timer::row::{DAMAGED_SHARD, Scheduling, due_at, key_of, names, not_built};
 use crate::time::Deadline;
 
 const CONCURRENT_READS: usize = 16;

@@ -22,15 +22,11 @@
 //! If the transaction depends on an item, read the item in [`Outbox::run`]. A route of an HTTP API passes its transaction to
 //! [`Commit::run`](crate::Commit::run) instead.
 
-#[cfg(feature = "consumer")]
-mod chain;
 mod commit;
 mod config;
-mod countdown;
 mod decide;
 mod destination;
 mod escape;
-pub(crate) mod fired;
 mod format;
 pub(crate) mod head;
 mod once;
@@ -47,11 +43,8 @@ mod transaction;
 pub(crate) mod unkeyed;
 
 pub use crate::effect::due::Due;
-#[cfg(feature = "consumer")]
-pub(crate) use chain::continue_chain;
 pub use commit::{CommitError, Committed};
 pub use config::Config;
-pub(crate) use countdown::Countdowns;
 pub(crate) use decide::NotDecided;
 #[cfg(all(feature = "aws", feature = "relay"))]
 pub(crate) use destination::Service;
@@ -65,4 +58,7 @@ pub(crate) use outbox::{DIRECT_TIME, DirectPublisher};
 pub(crate) use outgoing::{Added, NotAdded};
 pub use routes::Routes;
 pub(crate) use row::{Row, names};
+#[cfg(feature = "consumer")]
+pub(crate) use timer::chain::continue_chain;
+pub(crate) use timer::countdown::Countdowns;
 pub use transaction::Transaction;

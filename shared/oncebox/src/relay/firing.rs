@@ -4,7 +4,7 @@
 //! finds a timer however late that was committed or indexed. It sleeps until an entry is due, and then reads the row, because
 //! the index can be outdated.
 //!
-//! One transaction turns the row into a [fired row](crate::outbox::fired), if it still has the same scheduling, and adds the event to
+//! One transaction turns the row into a [fired row](crate::outbox::timer::fired), if it still has the same scheduling, and adds the event to
 //! the outbox. Of overlapping runs and repeated requests, only the first therefore has an effect. A timer that fails stays for the
 //! next run.
 //!
@@ -25,8 +25,8 @@ use crate::dynamodb::store::attributes::{Attributes, UpdateExpression, number, s
 use crate::dynamodb::store::place::Place;
 use crate::dynamodb::store::{check_size, item_bytes};
 use crate::dynamodb::{Database, Item, StoreError, WriteError};
-use crate::outbox::fired::FiredTimer;
-use crate::outbox::timer::{DAMAGED_SHARD, Scheduling, due_at, key_of, names, not_built};
+use crate::outbox::timer::fired::FiredTimer;
+use crate::outbox::timer::row::{DAMAGED_SHARD, Scheduling, due_at, key_of, names, not_built};
 use crate::outbox::{Heads, Row, names::PK};
 use crate::support::sync::lock;
 use crate::telemetry::{Metrics, redacted_message};

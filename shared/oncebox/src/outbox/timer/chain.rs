@@ -11,8 +11,8 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::Due;
 use crate::event::{Cause, Emit, Envelope};
+use crate::outbox::Due;
 
 /// How much later than the previous one a due time must be.
 const MIN_ADVANCE: SignedDuration = SignedDuration::from_secs(1);

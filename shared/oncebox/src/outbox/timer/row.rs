@@ -24,11 +24,11 @@
 use aws_sdk_dynamodb::types::{Delete, Put, TransactWriteItem, Update};
 use sha2::{Digest, Sha256};
 
-use super::Row;
 use crate::dynamodb::store::attributes::{UpdateExpression, number, string, strings};
 use crate::dynamodb::{Item, WriteError};
 use crate::effect::TimerKey;
 use crate::event::identity::escape_hash_sign;
+use crate::outbox::Row;
 
 /// The attributes that an outbox row does not have.
 pub(crate) mod names {
@@ -59,7 +59,7 @@ impl TimerKey {
     }
 
     pub(crate) fn item(&self) -> Item {
-        strings([(super::names::PK, &self.aggregate), (super::names::SK, &self.sort_key())])
+        strings([(crate::outbox::names::PK, &self.aggregate), (crate::outbox::names::SK, &self.sort_key())])
     }
 
     /// Returns what is wrong with the key, without quoting name or id.
@@ -91,7 +91,7 @@ impl TimerKey {
 /// Returns the primary key of a timer's or an outbox row, even an incomplete one, or of its entry in an index.
 pub(crate) fn key_of(row: &Item) -> Item {
     let attribute = |name: &str| Some((name.to_owned(), row.get(name)?.clone()));
-    [super::names::PK, super::names::SK].into_iter().filter_map(attribute).collect()
+    [crate::outbox::names::PK, crate::outbox::names::SK].into_iter().filter_map(attribute).collect()
 }
 
 /// Returns the due time of a row or of its entry in the index, in epoch milliseconds. Another program can have written a
@@ -111,7 +111,7 @@ pub(crate) struct Scheduling {
 
 impl Scheduling {
     /// The id does not suffice, because a replay gives the timer of a `Change` the same one again.
-    const NAMES: [&str; 2] = [names::EVENT_ID, super::names::CREATED_AT];
+    const NAMES: [&str; 2] = [names::EVENT_ID, crate::outbox::names::CREATED_AT];
 
     pub(crate) fn of(row: &Item) -> Self {
         let value = |name| Some((format!(":{name}"), row.get(name)?.clone()));

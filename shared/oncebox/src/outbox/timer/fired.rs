@@ -30,16 +30,16 @@ use aws_sdk_dynamodb::types::{AttributeValue, ConditionCheck, Put, TransactWrite
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::head::position;
-use super::names::{BODY, COMMIT_POSITION, CREATED_AT, EVENT_TYPE, EXPIRES_AT, PK, REGION, ROUTE, SK};
-use super::timer::{MAX_KEY_BYTES, Scheduling, names};
-use super::{Routes, Row};
+use super::row::{MAX_KEY_BYTES, Scheduling, names};
 use crate::dynamodb::store::attributes::{Attributes, UpdateExpression, number, string, strings};
 use crate::dynamodb::store::check_size;
 use crate::dynamodb::store::place::Place;
 use crate::dynamodb::{Item, WriteError};
 use crate::event::Envelope;
 use crate::event::extensions::FIRED_TIMER;
+use crate::outbox::head::position;
+use crate::outbox::names::{BODY, COMMIT_POSITION, CREATED_AT, EVENT_TYPE, EXPIRES_AT, PK, REGION, ROUTE, SK};
+use crate::outbox::{Routes, Row};
 use crate::time::Deadline;
 
 /// For how long a consumer checks the timer of an event. It is the default inbox window.

@@ -14,10 +14,10 @@ use aws_sdk_dynamodb::types::{AttributeValue, Put, TransactWriteItem};
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 
-use super::names::{BODY, CREATED_AT, PK, SK};
-use super::timer::{Scheduling, names};
+use super::row::{Scheduling, names};
 use crate::dynamodb::store::attributes::{Attributes, number};
 use crate::dynamodb::{Database, Item};
+use crate::outbox::names::{BODY, CREATED_AT, PK, SK};
 use crate::support::sync::lock;
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
