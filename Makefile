@@ -259,7 +259,7 @@ check-scale: ## measure the CLI on scripted tables of two sizes: SIZES=21000,210
 picture: browser ## take the picture of the page for the documentation, during a demo
 	ORDERS=100 PICTURE=docs/page.png python3 infra/local/demo.py
 
-TEMPLATES := infra/*.yaml infra/local/provider.yaml templates/starter/template.yaml examples/*/template.yaml tests/examples/credits/template.yaml
+TEMPLATES := infra/*.yaml infra/local/provider.yaml templates/starter/template.yaml examples/*/template.yaml tests/support/examples/credits/template.yaml
 
 validate: $(CDK_TEMPLATE) ## check the SAM and CDK templates and the manual's CDK samples with cfn-lint and our own rules
 	$(VENV) sam

@@ -21,7 +21,7 @@ def lines(file):
 class Generated(unittest.TestCase):
     def test_the_function_of_the_readme_has_little_code(self):
         crates = {name: today()[name] for name in ("oncebox", "serde")}
-        code = compile_file(ROOT / "tests" / "examples" / "readme.rs", GENERATED / "readme.ll", crates, "--emit=llvm-ir")
+        code = compile_file(ROOT / "tests/support/examples/readme.rs", GENERATED / "readme.ll", crates, "--emit=llvm-ir")
         self.assertLessEqual(lines(code), 40_000, ADVICE)
 
     def test_the_ticket_shop_has_no_engine_and_no_router_of_its_own(self):

@@ -1,4 +1,4 @@
-# A payment and a mail provider for `make demo ACCOUNT=1`, which behave like tests/provider. Their state is in a table,
+# A payment and a mail provider for `make demo ACCOUNT=1`, which behave like tests/support/provider. Their state is in a table,
 # because Lambda can run several instances.
 AWSTemplateFormatVersion: '2010-09-09'
 Transform: AWS::Serverless-2016-10-31

@@ -91,7 +91,7 @@ fn every_rust_example_is_part_of_this_test() {
     sources.extend(["src/lib.rs", "tests/orders.rs"].map(|file| root.join("templates/starter").join(file)));
     sources.extend(files(&root.join("examples/tickets/tests/manual"), "rs"));
     sources.extend(files(&root.join("examples/catalog/src"), "rs"));
-    sources.push(tests.join("examples/readme.rs"));
+    sources.push(tests.join("support/examples/readme.rs"));
     let sources: String = sources.iter().map(read).collect();
     let pages = files(&root, "md");
     assert!(pages.iter().any(|page| page.ends_with("docs/how-to/consumer.md")));

@@ -61,5 +61,5 @@ def send(url: str, body: object = None, key: str = "") -> tuple[int, str | None,
 
 def application() -> str:
     """Returns the existing application as one file."""
-    folder = ROOT / "tests" / "examples" / "notes"
+    folder = ROOT / "tests" / "support" / "examples" / "notes"
     return (folder / "main.rs").read_text().replace("mod app;", f"mod app {{\n{(folder / 'app.rs').read_text()}}}")

@@ -1,6 +1,6 @@
 //! An existing axum application with ten routes. Only its `main` and the two handlers that write know oncebox.
 
-#[path = "../examples/notes/app.rs"]
+#[path = "../support/examples/notes/app.rs"]
 mod app;
 
 use oncebox::prelude::*;

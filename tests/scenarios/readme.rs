@@ -42,7 +42,7 @@ fn the_consumer_is_short() {
     let (_, code) = README.split_once("```rust\nuse oncebox::prelude::*;").unwrap();
     let (code, _) = code.split_once("```").unwrap();
     assert!(code.lines().count() <= 25 && !code.contains("use oncebox") && !code.contains("AttributeValue"), "{code}");
-    assert!(include_str!("../examples/readme.rs").contains(code));
+    assert!(include_str!("../support/examples/readme.rs").contains(code));
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Today's library continues from the rows that earlier releases have stored. `tests/format1` does that for format 1.
+//! Today's library continues from the rows that earlier releases have stored. `tests/compat/format1` does that for format 1.
 //!
 //! Each `since_*.rs` is a scenario: `write` stores what a format has added, and `open` continues from such rows. Each file
 //! in `frozen` has what the first release of a format wrote in the scenarios up to its own. `gzip -dc` shows it.

@@ -130,7 +130,7 @@ def count_failures(catalog, functions):
 
 
 def check(catalog, emulator, index):
-    assert re.search(r"`(\.ignore\(.*?\))`", PAGE)[1] in (ROOT / "tests/examples/product_history.rs").read_text()
+    assert re.search(r"`(\.ignore\(.*?\))`", PAGE)[1] in (ROOT / "tests/support/examples/product_history.rs").read_text()
     add_old_products(catalog)
 
     print("Deploying a new view and taking a snapshot, while products change", flush=True)

@@ -29,7 +29,7 @@ INVALID_SEGMENTS = ("", ".", "..", "../users/7")
 
 
 class Call(NamedTuple):
-    """An input of tests/examples/caller.rs."""
+    """An input of tests/support/examples/caller.rs."""
 
     method: str
     route: str

@@ -1,4 +1,4 @@
-//! The system in `tests/examples/credits`, whose producers do not use oncebox.
+//! The system in `tests/support/examples/credits`, whose producers do not use oncebox.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -23,7 +23,7 @@ async fn consume(stack: &Stack) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_of_python_s3_and_event_bridge_are_applied_once_and_can_be_repaired() {
     let (template, examples) =
-        (format!("{ROOT}/tests/examples/credits/template.yaml"), functions_folder().join("examples"));
+        (format!("{ROOT}/tests/support/examples/credits/template.yaml"), functions_folder().join("examples"));
     let stack = Stack::start(&["--template", &template, "--binaries", examples.to_str().unwrap()]).unwrap();
     let (tool, queue) = (Tool::new(&stack, "existing-system"), stack.name(["queues", "credits"]));
     assert_eq!(tool.json(&["doctor"]).1["findings"], json!([]));
@@ -31,7 +31,11 @@ async fn messages_of_python_s3_and_event_bridge_are_applied_once_and_can_be_repa
     let mut producers = Command::new(format!("{ROOT}/.local/emulator/bin/python"));
     producers.env_clear().envs(stack.aws_variables()).env("AWS_EC2_METADATA_DISABLED", "true");
     assert!(
-        producers.args([&format!("{ROOT}/tests/examples/credits/producers.py"), queue]).status().unwrap().success()
+        producers
+            .args([&format!("{ROOT}/tests/support/examples/credits/producers.py"), queue])
+            .status()
+            .unwrap()
+            .success()
     );
 
     let mut sums = json!({"ACCOUNT#paid": "250", "ACCOUNT#refunded": "70", "FILE#März 1+1.csv": "5"});

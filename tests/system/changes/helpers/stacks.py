@@ -136,7 +136,7 @@ class Stack(Service):
 
 @dataclass(frozen=True)
 class Consumer:
-    handlers: str  # of tests/examples/changing.rs
+    handlers: str  # of tests/support/examples/changing.rs
     subscription: str  # parameters of consumer.yaml
     suffix: str = ""  # of its application's logical id
 

@@ -5,8 +5,8 @@ use oncebox::consumer::InvocationError;
 use oncebox::event::Envelope;
 use serde_json::{Value, json};
 
-use crate::consumer::{Counted, Moved, Task};
-use crate::scenario::{Anomaly, EventSpec, Kind, Scenario};
+use super::function::{Counted, Moved, Task};
+use super::scenario::{Anomaly, EventSpec, Kind, Scenario};
 
 #[derive(Debug, Clone)]
 pub(crate) struct QueuedMessage {

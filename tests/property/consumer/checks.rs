@@ -8,9 +8,9 @@ use oncebox::event::Envelope;
 use oncebox_testing::hook::Hook;
 use proptest::prelude::*;
 
-use crate::faults::FaultyStore;
-use crate::queue::{Batch, Place, Queue, QueuedMessage, Response};
-use crate::scenario::{ALWAYS, Anomaly, Kind, Scenario};
+use super::faults::FaultyStore;
+use super::queue::{Batch, Place, Queue, QueuedMessage, Response};
+use super::scenario::{ALWAYS, Anomaly, Kind, Scenario};
 
 pub(crate) type Check = Result<(), TestCaseError>;
 

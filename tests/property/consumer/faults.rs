@@ -11,7 +11,7 @@ use oncebox_testing::hook::Hook;
 use oncebox_testing::{Fault, Operation, ScriptedStore};
 use oncebox_tests::on_its_way;
 
-use crate::scenario::{Call, Failure};
+use super::scenario::{Call, Failure};
 
 /// Longer than any invocation.
 const NEVER: Duration = Duration::from_secs(100_000);

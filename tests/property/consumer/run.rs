@@ -14,11 +14,11 @@ use oncebox_tests::Dynoxide;
 use proptest::prelude::*;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::checks::{self, Check, State};
-use crate::consumer::{PANIC, SharedRuns, TABLES, consumer};
-use crate::faults::FaultyStore;
-use crate::queue::{Place, Queue, Response};
-use crate::scenario::{Delivery, Failure, Kind, Scenario};
+use super::checks::{self, Check, State};
+use super::faults::FaultyStore;
+use super::function::{PANIC, SharedRuns, TABLES, consumer};
+use super::queue::{Place, Queue, Response};
+use super::scenario::{Delivery, Failure, Kind, Scenario};
 
 /// Deliveries without faults until the queue is empty.
 const MAX_DELIVERIES: usize = 40;

@@ -16,7 +16,7 @@ use oncebox_testing::{MemoryQueue, item, number, text};
 use oncebox_tests::sdk_action;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::scenario::{Kind, Scenario};
+use super::scenario::{Kind, Scenario};
 
 /// The message of intended panics.
 pub(crate) const PANIC: &str = "the event demands a panic";

@@ -13,8 +13,8 @@ use oncebox::relay::{OutboundMessage, PublishError, Publisher};
 use oncebox_testing::{Fault, MemoryStore, Operation, ScriptedStore};
 use oncebox_tests::on_its_way;
 
-use crate::scenario::{Call, Response, Scenario};
-use crate::world::Changed;
+use super::scenario::{Call, Response, Scenario};
+use super::world::Changed;
 
 /// Every request is a task of its own, so it is carried out even if the caller stops waiting.
 #[derive(Debug, Clone)]

@@ -11,8 +11,8 @@ use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
 use serde_json::{Value, json};
 
-use crate::scenario::Run;
-use crate::world::{Changed, World};
+use super::scenario::Run;
+use super::world::{Changed, World};
 
 /// One shard of the stream, with the records of every n-th aggregate.
 pub(crate) struct Shard<'a> {

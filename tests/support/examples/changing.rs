@@ -1,7 +1,7 @@
 //! Every consumer that `make check-changes` and `make check-filters` deploy. Its setting `HANDLERS` stands for the version of its code.
 
 #[allow(unreachable_pub, reason = "the code is written as the reader's project has it")]
-#[path = "../docs/changes.rs"]
+#[path = "../../docs/changes.rs"]
 mod page;
 
 use oncebox::prelude::*;

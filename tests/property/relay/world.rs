@@ -13,8 +13,8 @@ use oncebox::time::Clock;
 use oncebox_testing::{CountedIds, Fault, MemoryStore, Operation, PausedClock, ScriptedStore};
 use serde::{Deserialize, Serialize};
 
-use crate::faults::{FaultyPublisher, FaultyStore};
-use crate::scenario::{Response, Scenario};
+use super::faults::{FaultyPublisher, FaultyStore};
+use super::scenario::{Response, Scenario};
 
 const ROUTES: &str = r#"{
     "0": ["arn:aws:sns:r:1:standard"],

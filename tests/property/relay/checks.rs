@@ -10,7 +10,7 @@ use oncebox_testing::{Change, database};
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
 
-use crate::world::{Changed, World};
+use super::world::{Changed, World};
 
 struct Ending<'a> {
     world: &'a World<'a>,

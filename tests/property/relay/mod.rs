@@ -14,9 +14,9 @@ use futures::future::{join_all, try_join_all};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, TestRng, TestRunner};
 
-use crate::lambda::{Shard, sweep};
-use crate::scenario::{Run, Scenario, scenarios};
-use crate::world::{World, produce};
+use self::lambda::{Shard, sweep};
+use self::scenario::{Run, Scenario, scenarios};
+use self::world::{World, produce};
 
 const CASES: u32 = 250;
 /// Invocations of a shard, or sweeps, that must be enough after the last failure.
