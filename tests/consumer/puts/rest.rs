@@ -113,7 +113,7 @@ fn a_patch_of_the_name_keeps_the_address() {
 }
 
 #[test]
-fn after_json_only_a_changed_struct_and_a_changed_list_lose_the_fields() {
+fn after_json_only_a_changed_struct_loses_the_fields() {
     assert_changes!(|order| *order = patched(order, |_| {}), {});
     assert_changes!(|order| *order = patched(order, |json| json["billing"]["name"] = json!("x")), {"billing": {"name": "x"}});
     assert_changes!(
@@ -122,11 +122,27 @@ fn after_json_only_a_changed_struct_and_a_changed_list_lose_the_fields() {
     );
     assert_changes!(
         |order| *order = patched(order, |json| json["lines"][0]["name"] = json!("x")),
-        {"lines": [{"name": "x"}, {"name": "b"}]}
+        {"lines": [{"name": "x"}, part("b", 2)]}
+    );
+    assert_changes!(
+        |order| *order = patched(order, |json| json["lines"].as_array_mut().unwrap().push(json!({"name": "a"}))),
+        {"lines": [part("a", 1), part("b", 2), {"name": "a"}]}
+    );
+    assert_changes!(
+        |order| *order = patched(order, |json| drop(json["lines"].as_array_mut().unwrap().remove(0))),
+        {"lines": [part("b", 2)]}
     );
     assert_changes!(|order| order.lines[0] = patched(&order.lines[0], |_| {}), {"lines": [{"name": "a"}, part("b", 2)]});
     assert_changes!(|order| order.saved.push(patched(&order.billing, |_| {})), {"saved": [{"name": "c"}]});
     assert_changes!(|order| order.shipping = patched(&order.billing, |_| {}), {"shipping": {"name": "c"}});
+}
+
+#[test]
+fn after_json_a_member_never_gets_the_fields_of_an_equal_one_that_is_gone() {
+    let remove_first =
+        |row: With<Vec<Part>>| items().put(patched(&row, |json| drop(json["field"].as_array_mut().unwrap().remove(0))));
+    let before = nested(json!([part("a", 1), part("a", 2), part("b", 3)]));
+    assert_eq!(run(&before, remove_first), Ok(nested(json!([{"name": "a"}, part("b", 3)]))));
 }
 
 #[test]

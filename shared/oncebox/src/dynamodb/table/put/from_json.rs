@@ -3,9 +3,11 @@
 //! JSON drops the fields of a `Rest`. A struct that comes back with the known fields that were read in its place gets them again, so
 //! that it is stored as a struct without a `Rest` would be.
 
+use std::collections::HashSet;
+
 use aws_sdk_dynamodb::types::AttributeValue::{self, L, M};
 
-use super::members::{is_same_content, pair};
+use super::members::{content, is_same_content, pair, unpaired};
 use crate::dynamodb::store::Item;
 use crate::dynamodb::table::value::rest::Marked;
 
@@ -43,13 +45,18 @@ impl RoundTrip<'_> {
                     self.read.copy_fields(of_read, put);
                 }
             }
-            // In a list that the code has changed, nothing tells which member has which fields.
-            (L(put), L(of_new), L(of_read)) if of_new.len() == of_read.len() && !self.new.has_stored_fields(new) => {
+            (L(put), L(of_new), L(of_read)) if !self.new.has_stored_fields(new) => {
                 let known = |whole: &Marked, members: &[_]| Vec::from_iter(members.iter().map(|one| whole.known(one)));
-                let places = pair(&known(self.read, of_read), &known(self.new, of_new));
-                let origins: Option<Vec<_>> = places.into_iter().map(|at| of_read.get(at?)).collect();
-                for ((put, new), read) in put.iter_mut().zip(of_new).zip(origins.into_iter().flatten()) {
-                    self.value(put, new, read);
+                let old = known(self.read, of_read);
+                let places = pair(&old, &known(self.new, of_new));
+                // If one of several equal members is gone, nothing tells which.
+                let content_at = |at: usize| old.get(at).map(content);
+                let gone: HashSet<_> = unpaired(&places, old.len()).into_iter().map(content_at).collect();
+                for ((put, new), at) in put.iter_mut().zip(of_new).zip(places) {
+                    if let Some(read) = at.filter(|at| !gone.contains(&content_at(*at))).and_then(|at| of_read.get(at))
+                    {
+                        self.value(put, new, read);
+                    }
                 }
             }
             _ => {}
