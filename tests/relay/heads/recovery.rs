@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use oncebox::operations::Selection;
 use oncebox::prelude::*;
-use oncebox::relay::{PublishError, Relay, Swept};
+use oncebox::relay::{PublishError, Relay, Sweeper, Swept};
 use oncebox_testing::{Fault, Operation, StreamRecord, text};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -119,6 +119,22 @@ async fn the_sweeper_publishes_a_row_that_the_relay_had_no_route_for_even_after_
     assert_eq!(fixture.sweep().await.failed, 1);
     assert_eq!(fixture.sweep().await.published, 1);
     assert_eq!(fixture.moves_at(FIFO), ["a1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_row_still_waits_for_the_relay_after_its_standard_destination_is_removed() {
+    let fixture = Fixture::new();
+    fixture.commit_moves("Both", &["a1"]).await;
+    sleep(LATER).await;
+    fixture.sweep().await;
+    assert_eq!(fixture.moves_at(STANDARD), ["a1"]);
+
+    let routes = json!({"Both": [FIFO]}).to_string().parse().unwrap();
+    let sweeper = Sweeper::new(fixture.database.clone(), Arc::new(fixture.publisher.clone()), "outbox", routes);
+    for _ in 0..2 {
+        sweeper.sweep(fixture.deadline(20)).await.unwrap();
+    }
+    assert!(fixture.moves_at(FIFO).is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -492,8 +492,9 @@ fn is_passed(row: &Row) -> bool {
     row.accepted.as_ref().is_some_and(Vec::is_empty)
 }
 
-/// Returns whether to store who has accepted the row. A row that the relay has passed keeps its empty list until its FIFO
-/// destinations have it, or the next sweep would leave it to the relay.
+/// Returns whether to store who has accepted the row. An empty list says that the relay has passed the row. So until its FIFO
+/// destinations have it, a sweep neither fills that list nor empties it.
 fn stores_accepted(publication: &Publication<'_>) -> bool {
-    publication.has_progress() && !(is_passed(publication.row) && needs_order_of_stream(publication))
+    let changes_mark = is_passed(publication.row) || publication.accepted().is_empty();
+    publication.has_progress() && !(changes_mark && needs_order_of_stream(publication))
 }
