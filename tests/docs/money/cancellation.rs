@@ -147,7 +147,8 @@ fn a_deleted_order_is_not_charged() {
     system.seeds([0]).run(|run| {
         bank(run, SUCCEEDED);
         run.publish(&ChargeDue { order_id: "o-1".into(), cents: 5 });
-        run.wait(Duration::from_hours(1));
+        run.settle();
+        assert!(run.quarantined()[0].detail.contains("does not exist"));
         assert_eq!((paths(run).len(), run.items("orders").len()), (0, 0));
     });
 }

@@ -37,7 +37,8 @@ oncebox::event!(RefundDue = "RefundDue", aggregate "Payment", id payment_id);
 
 #[derive(Deserialize)]
 struct Invoice {
-    is_paid: bool,
+    /// The payment that has settled it.
+    paid_by: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -47,7 +48,7 @@ struct Charge {
 }
 
 async fn charge(due: Message<ChargeDue>, reads: Reads, table: Table) -> Result<Option<HttpCall>, HandlerError> {
-    let Some(Invoice { is_paid: false }) = reads.get_item(&table.unchecked(), &due.invoice_id).await? else {
+    let Some(Invoice { paid_by: None }) = reads.get_item(&table.unchecked(), &due.invoice_id).await? else {
         return Ok(None);
     };
     let call = HttpCall::idempotent(Request::post("/charges").json(&*due)?, Duration::from_hours(24));
@@ -66,9 +67,11 @@ async fn paid_by_hand(paid: Message<PaidByHand>, reads: Reads, table: Table) -> 
 
 /// Lets the first payment settle the invoice, and refunds any other.
 async fn book(payment_id: String, id: &str, reads: Reads, table: Table) -> Result<Effects, HandlerError> {
-    Ok(match reads.get_item(&table, id).await? {
-        Some(Invoice { is_paid: false }) => Effects::new().apply(table.item(id).set("is_paid", true)),
-        _ => Effects::new().emit(RefundDue { payment_id }),
+    let invoice: Invoice = reads.require(&table, id).await?;
+    Ok(match invoice.paid_by {
+        None => Effects::new().apply(table.item(id).set("paid_by", payment_id)),
+        Some(first) if first == payment_id => Effects::new(),
+        Some(_) => Effects::new().emit(RefundDue { payment_id }),
     })
 }
 
@@ -85,7 +88,7 @@ const CHARGED: (u16, &str) = (200, r#"{"id": "card", "status": "succeeded"}"#);
 const OUTAGE: Duration = Duration::from_hours(5);
 
 fn system() -> System {
-    let given = given().table("invoices", ["id"]).put("invoices", json!({"id": "i-1", "is_paid": false}));
+    let given = given().table("invoices", ["id"]).put("invoices", json!({"id": "i-1"}));
     given.system().function(billing, Subscription::all())
 }
 
@@ -134,8 +137,8 @@ fn end(run: &mut Run) -> End {
     run.publish(charge_due("i-1"));
     run.settle();
     assert_eq!(
-        (run.quarantined().len(), &run.item("invoices", "i-1")["is_paid"]),
-        (quarantined.len(), &json!(true))
+        (run.quarantined().len(), run.item("invoices", "i-1")["paid_by"].is_string()),
+        (quarantined.len(), true)
     );
 
     let carried_out = run.provider("BANK").carried_out();
@@ -195,11 +198,11 @@ fn of_a_charge_and_a_payment_by_hand_that_cross_the_later_one_is_refunded() {
 
 #[test]
 fn after_an_unconfirmed_charge_the_operator_is_told_to_ask_the_provider() {
-    let billing = given().table("invoices", ["id"]).put("invoices", json!({"id": "i-1", "is_paid": false}));
+    let billing = given().table("invoices", ["id"]).put("invoices", json!({"id": "i-1"}));
     let billing = billing.function(self::billing);
     billing.kit().provider("BANK").on_send(ResponseLost);
     let billing = billing.when(charge_due("i-1")).then_verdicts(["transient"]);
-    billing.kit().memory().put_value("invoices", json!({"id": "i-1", "is_paid": true}));
+    billing.kit().memory().put_value("invoices", json!({"id": "i-1", "paid_by": "transfer"}));
     billing.retried().then_quarantined(Reason::Unknown, "ask the provider");
 }
 
@@ -210,7 +213,7 @@ fn an_open_invoice_is_charged_once_after_the_outage() {
         bank.down_for(OUTAGE);
         run.publish(charge_due("i-1"));
         run.settle();
-        assert_eq!((bank.carried_out().len(), &run.item("invoices", "i-1")["is_paid"]), (1, &json!(true)));
+        assert_eq!((bank.carried_out().len(), &run.item("invoices", "i-1")["paid_by"]), (1, &json!("card")));
     });
 }
 
@@ -220,5 +223,21 @@ fn a_deleted_invoice_is_neither_charged_nor_created() {
         run.publish(charge_due("deleted"));
         run.settle();
         assert!(run.provider("BANK").requests().is_empty() && run.item("invoices", "deleted").is_null());
+    });
+}
+
+#[test]
+fn a_payment_that_is_reported_twice_or_before_its_invoice_is_not_refunded() {
+    system().run(|run| {
+        (0..2)
+            .for_each(|_| run.publish(&PaidByHand { invoice_id: "i-2".into(), payment_id: "transfer".into() }));
+        run.wait(Duration::from_secs(20));
+        run.put("invoices", json!({"id": "i-2"}));
+        run.settle();
+        run.publish(charge_due("i-2"));
+        run.settle();
+        assert!(
+            run.provider("BANK").requests().is_empty() && run.item("invoices", "i-2")["paid_by"] == "transfer"
+        );
     });
 }
