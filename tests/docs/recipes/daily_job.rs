@@ -51,7 +51,13 @@ impl Job {
 }
 
 async fn start(commit: Commit, State(jobs): State<Table>, Json(job): Json<Job>) -> Response {
-    let start = async |_| Ok((Transaction::from(job.set_tick(0)?).apply(jobs.insert(&job)), ()));
+    let start = async |_| {
+        // Every day since a past `first` would be caught up at once.
+        if !job.first.in_tz(&job.zone).is_ok_and(|first| first.timestamp() >= commit.now()) {
+            return Err(ApiError::new(400, "first must be in the future, and zone must be a time zone"));
+        }
+        Ok((Transaction::from(job.set_tick(0)?).apply(jobs.insert(&job)), ()))
+    };
     commit.run(start).await
 }
 
@@ -169,4 +175,20 @@ fn a_stop_and_a_new_job_win_in_a_backlog_beside_a_second_consumer() {
             assert_eq!(days(run), expected);
         });
     }
+}
+
+#[test]
+fn a_start_in_the_past_is_refused_but_a_late_repeat_gets_its_response() {
+    system(Subscription::all()).run(|run| {
+        begin(run, "2027-01-16T08:00");
+        run.wait(2 * DAY);
+        begin(run, "2027-01-16T08:00");
+        run.request(api, HttpRequest::post("/jobs/j/stop", ()).key("stop"));
+        for (first, zone) in [("2027-01-16T08:00", "Europe/Berlin"), ("2027-02-01T08:00", "Berlin")] {
+            let start = HttpRequest::post("/jobs", json!({"id": "j", "first": first, "zone": zone}));
+            assert_eq!(run.request(api, start.key(zone)).status(), 400);
+        }
+        run.wait(DAY);
+        assert_eq!(days(run), [16, 17]);
+    });
 }
