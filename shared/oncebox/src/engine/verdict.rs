@@ -17,7 +17,7 @@ pub enum Verdict {
     Stale,
     /// A timer has fired the event, and was cancelled or set again before any consumer applied it. Nothing was written.
     Cancelled,
-    /// The consumer has no handler for this event type.
+    /// The consumer has no handler for this event type, and is set up to ignore it.
     Unhandled,
     /// A temporary error, after which the message is retried.
     Transient(String),
