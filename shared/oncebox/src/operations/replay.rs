@@ -39,7 +39,7 @@ const MIN_AGE: Duration = Duration::from_secs(60);
 
 /// Publishes events again, with their original ids, so that consumers that applied an event see a duplicate.
 ///
-/// It can replay the rows that [`Relay::keep_published`](super::Relay::keep_published) keeps, and redrive messages from
+/// It can replay the rows that [`Relay::keep_published`](crate::relay::Relay::keep_published) keeps, and redrive messages from
 /// quarantine. Consumers must include the replay window in their [`Retention`](crate::inbox::Retention::replay), or
 /// they quarantine old events.
 ///
