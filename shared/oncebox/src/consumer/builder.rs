@@ -1,51 +1,33 @@
-use std::marker::PhantomData;
 use std::num::NonZeroU32;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
 use super::apply::Processor;
-use super::batch::Inner;
-use super::config::DEFAULT_RETRY_HOURS;
+use super::draft::{DEFAULT_RETRY_WINDOW, Draft};
 use super::handler::sealed::IntoWork;
-use super::handler::{ErrorAdapter, Handlers, TryHandler, TypedHandler};
-use super::schedule::retry_delay;
-use super::unhandled::Unhandled;
+use super::handler::{ErrorAdapter, TryHandler, TypedHandler};
 use super::{Config, Consumer, Handler, Queue};
-use crate::config::Reader;
-use crate::decode::{Decoder, Decoders};
+use crate::decode::Decoder;
 use crate::dynamodb::Database;
 use crate::effect::UpsertNext;
-use crate::engine::Committer;
 use crate::event::{Envelope, Event};
-use crate::inbox::spans::Spans;
-use crate::inbox::{InboxTable, InboxWindowTooShort, Retention, days, name_problem};
+use crate::inbox::{InboxTable, InboxWindowTooShort, Retention};
 use crate::outbox::Outbox;
 use crate::quarantine::table::Quarantine;
 use crate::support::mistakes::Mistake;
-
-const DEFAULT_RETRY_WINDOW: Duration = Duration::from_secs(DEFAULT_RETRY_HOURS as u64 * 3600);
 
 /// Adds handlers and options to a consumer. `Env::consumer` returns it, and your wiring function returns it as it is.
 ///
 /// Most consumers need only [`on`](Self::on) and [`ignore`](Self::ignore). `Env` has already applied the settings, so the
 /// methods that name tables, and [`build`](Self::build), are for a `main` with its own runtime.
 #[derive(derive_more::Debug)]
-#[debug("Builder({:?})", inner.processor.committer.consumer)]
+#[debug("Builder({:?})", draft.inner.processor.committer.consumer)]
 #[must_use]
 pub struct Builder<S = ()> {
-    inner: Inner,
+    draft: Draft,
     state: Arc<S>,
-    needs_inbox: bool,
-    forgets: bool,
-    needs_on_unhandled: bool,
-    needs_provider: bool,
-    can_call: bool,
-    is_without_inbox: bool,
-    /// What the setters have found wrong.
-    early_mistakes: Vec<BuildError>,
-    queue: Option<Arc<dyn Queue>>,
 }
 
 /// A consumer that cannot work, which is reported at startup instead of with the first message.
@@ -151,45 +133,7 @@ impl Consumer {
         database: Database,
         state: S,
     ) -> Builder<S> {
-        let retention = Retention::default();
-        let committer = Committer {
-            consumer: name.into(),
-            database,
-            inbox: None,
-            inbox_window: retention.inbox_window(),
-            items_only: false,
-            measured_items: Arc::default(),
-            outbox: None,
-            timers: None,
-            restore_spans: Spans::default(),
-            #[cfg(feature = "fault-injection")]
-            sabotage: crate::support::fault::Sabotage::default(),
-        };
-        let processor = Processor {
-            committer,
-            decoders: Decoders::default(),
-            handlers: Handlers::new(),
-            unhandled: Unhandled::default(),
-            quarantine: None,
-            retention,
-            retry_window: DEFAULT_RETRY_WINDOW,
-            raised_window: None,
-            max_receive_count: None,
-            #[cfg(feature = "http")]
-            calls: super::calls::Calls::default(),
-        };
-        Builder {
-            inner: Inner { processor, concurrency: 64, largest_batch: 0.into(), history: Mutex::default() },
-            state: Arc::new(state),
-            needs_inbox: false,
-            forgets: false,
-            needs_on_unhandled: false,
-            needs_provider: false,
-            can_call: false,
-            is_without_inbox: false,
-            early_mistakes: Vec::new(),
-            queue: None,
-        }
+        Builder { draft: Draft::new(name.into(), database), state: Arc::new(state) }
     }
 }
 
@@ -240,17 +184,13 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         M: 'static,
         H: Handler<E, S, M>,
     {
-        self.needs_inbox |= <H::Output as IntoWork>::NEEDS_INBOX;
-        self.forgets |= <H::Output as IntoWork>::FORGETS;
-        self.needs_on_unhandled |= <H::Output as IntoWork>::NEEDS_ON_UNHANDLED;
-        self.needs_provider |= <H::Output as IntoWork>::NEEDS_PROVIDER;
-        self.can_call |= <H::Output as IntoWork>::CAN_CALL;
-        let versions = self.inner.processor.handlers.entry(event_type).or_default();
+        self.draft.needs_inbox |= <H::Output as IntoWork>::NEEDS_INBOX;
+        self.draft.forgets |= <H::Output as IntoWork>::FORGETS;
+        self.draft.needs_on_unhandled |= <H::Output as IntoWork>::NEEDS_ON_UNHANDLED;
+        self.draft.needs_provider |= <H::Output as IntoWork>::NEEDS_PROVIDER;
+        self.draft.can_call |= <H::Output as IntoWork>::CAN_CALL;
         let handler = TypedHandler::<E, S, M, H>::new(handler, Arc::clone(&self.state));
-        if versions.insert(version, Box::new(handler)).is_some() {
-            let consumer = self.inner.processor.committer.consumer.clone();
-            self.early_mistakes.push(BuildError::DuplicateHandler { consumer, event_type, version });
-        }
+        self.draft.add_handler(event_type, version, Box::new(handler));
         self
     }
 
@@ -259,8 +199,8 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// Decoders with a condition are tried first. Apart from that, they are tried in the order of these calls.
     pub fn decode(mut self, decoder: impl Into<Decoder>) -> Self {
         let decoder: Decoder = decoder.into();
-        self.early_mistakes.extend(self.stop_of(|| decoder.report_contradiction()));
-        self.inner.processor.decoders.0.push(decoder);
+        self.draft.early_mistakes.extend(self.draft.stop_of(|| decoder.report_contradiction()));
+        self.draft.inner.processor.decoders.0.push(decoder);
         self
     }
 
@@ -272,31 +212,33 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
                 "the environment variables replace the value of .{setter}(…); to keep it, call .{setter}(…) after .config(…)"
             ));
         };
-        self.early_mistakes.extend(self.stop_of(|| self.replaced_by(config).for_each(report)));
+        self.draft.early_mistakes.extend(self.draft.stop_of(|| self.replaced_by(config).for_each(report)));
         let mut builder = self
             .quarantine(config.quarantine_table.as_str())
             .retention(config.retention)
             .retry_window(config.retry_window);
         match config.inbox() {
             Some(table) => builder = builder.inbox_in(table),
-            None => builder.inner.processor.committer.inbox = None,
+            None => builder.draft.inner.processor.committer.inbox = None,
         }
         if let Some(table) = &config.timers_table {
             builder = builder.timers(table.as_str());
         }
-        builder.inner.processor.max_receive_count = config.max_receive_count;
+        builder.draft.inner.processor.max_receive_count = config.max_receive_count;
         #[cfg(feature = "http")]
-        builder.inner.processor.calls.configure(config);
-        builder.inner.processor.raised_window = config.raised_window.or(builder.inner.processor.raised_window);
+        builder.draft.inner.processor.calls.configure(config);
+        builder.draft.inner.processor.raised_window =
+            config.raised_window.or(builder.draft.inner.processor.raised_window);
         if let Some(spans) = &config.restore_spans {
-            builder.inner.processor.committer.restore_spans = spans.clone();
+            builder.draft.inner.processor.committer.restore_spans = spans.clone();
         }
         builder
     }
 
     /// Returns the setters whose values `config` changes. Keeping them would change what deployed programs do.
     fn replaced_by(&self, config: &Config) -> impl Iterator<Item = &'static str> {
-        let Processor { committer, quarantine, retention, retry_window, max_receive_count, .. } = &self.inner.processor;
+        let Processor { committer, quarantine, retention, retry_window, max_receive_count, .. } =
+            &self.draft.inner.processor;
         let setters = [
             (
                 "inbox",
@@ -313,8 +255,8 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// Uses no inbox table, even if the settings name one. The handlers can then return only single writes, under the
     /// preconditions of [`remember_in_items_only`](Self::remember_in_items_only).
     pub fn without_inbox(mut self) -> Self {
-        self.inner.processor.committer.inbox = None;
-        self.is_without_inbox = true;
+        self.draft.inner.processor.committer.inbox = None;
+        self.draft.is_without_inbox = true;
         self
     }
 
@@ -326,7 +268,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// Sets an inbox table that has its own key and TTL names, such as the table of your data. If the
     /// [environment variables](Self::config) name the same table, the attribute names of both apply.
     pub fn inbox_in(mut self, table: InboxTable) -> Self {
-        let inbox = &mut self.inner.processor.committer.inbox;
+        let inbox = &mut self.draft.inner.processor.committer.inbox;
         *inbox = Some(match inbox.take() {
             Some(earlier) if earlier.name() == table.name() => table.or(earlier),
             _ => table,
@@ -380,20 +322,21 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// To turn them on again, deploy the unchanged handler in a consumer that writes inbox rows. One inbox window later,
     /// the handler may return another kind of effect.
     pub fn remember_in_items_only(mut self) -> Self {
-        self.inner.processor.committer.items_only = true;
+        self.draft.inner.processor.committer.items_only = true;
         self
     }
 
     /// Sets the quarantine table, without which messages that cannot succeed are retried and end in the dead-letter
     /// queue.
     pub fn quarantine(mut self, table: impl Into<Arc<str>>) -> Self {
-        self.inner.processor.quarantine = Some(Quarantine::new(self.inner.processor.committer.database.clone(), table));
+        self.draft.inner.processor.quarantine =
+            Some(Quarantine::new(self.draft.inner.processor.committer.database.clone(), table));
         self
     }
 
     /// Sets the outbox, which handlers need to emit events.
     pub fn outbox(mut self, outbox: Outbox) -> Self {
-        self.inner.processor.committer.outbox = Some(outbox);
+        self.draft.inner.processor.committer.outbox = Some(outbox);
         self
     }
 
@@ -403,7 +346,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// If you call [`Consumer::handle`] from a runtime of your own, pass the table's ARN. The consumer otherwise does not know its
     /// account, and cannot tell its table from one with the same name in another account.
     pub fn timers(mut self, table: impl Into<Arc<str>>) -> Self {
-        self.inner.processor.committer.timers = Some(table.into());
+        self.draft.inner.processor.committer.timers = Some(table.into());
         self
     }
 
@@ -411,7 +354,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// but one need a [name](crate::http::Provider::named).
     #[cfg(feature = "http")]
     pub fn http(mut self, provider: crate::http::Provider) -> Self {
-        self.inner.processor.calls.add(provider);
+        self.draft.inner.processor.calls.add(provider);
         self
     }
 
@@ -419,7 +362,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// [`ClientCall`](crate::call::ClientCall). An HTTP provider names it too.
     #[cfg(feature = "http")]
     pub fn pending_calls(mut self, table: impl Into<Arc<str>>) -> Self {
-        self.inner.processor.calls.table = Some(table.into());
+        self.draft.inner.processor.calls.table = Some(table.into());
         self
     }
 
@@ -429,7 +372,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// only a share of its calls. Events are then retried without a request until a single probe gets an answer.
     #[cfg(feature = "http")]
     pub fn circuit_breaker(mut self, is_on: bool) -> Self {
-        self.inner.processor.calls.gates.is_breaker_off = !is_on;
+        self.draft.inner.processor.calls.gates.is_breaker_off = !is_on;
         self
     }
 
@@ -439,33 +382,33 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// A call waits for its turn. If the invocation has too little time for that, its message is delivered again.
     #[cfg(feature = "http")]
     pub fn calls_per_second(mut self, rate: f64) -> Self {
-        self.inner.processor.calls.limit_rate(rate);
+        self.draft.inner.processor.calls.limit_rate(rate);
         self
     }
 
     /// Sets the client of the queue, for tests and other runtimes. [`serve`](super::serve) uses SQS.
     pub fn queue(mut self, queue: Arc<dyn Queue>) -> Self {
-        self.queue = Some(queue);
+        self.draft.queue = Some(queue);
         self
     }
 
     /// Sets how long a failing message is retried before it is quarantined. Default 48 hours.
     pub fn retry_window(mut self, window: Duration) -> Self {
-        self.inner.processor.retry_window = window;
+        self.draft.inner.processor.retry_window = window;
         self
     }
 
     /// Sets the `maxReceiveCount` of the queue's redrive policy. [`build`](Self::build) fails if it does not fit the
     /// retry window: with too few deliveries, messages move to the dead-letter queue too early.
     pub fn max_receive_count(mut self, count: NonZeroU32) -> Self {
-        self.inner.processor.max_receive_count = Some(count);
+        self.draft.inner.processor.max_receive_count = Some(count);
         self
     }
 
     /// Sets how long messages and inbox keys are kept; [`build`](Self::build) fails if the inbox window is too short.
     pub fn retention(mut self, retention: Retention) -> Self {
-        self.inner.processor.retention = retention;
-        self.inner.processor.committer.inbox_window = retention.inbox_window();
+        self.draft.inner.processor.retention = retention;
+        self.draft.inner.processor.committer.inbox_window = retention.inbox_window();
         self
     }
 
@@ -475,7 +418,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// Without this, an event that is older than 90 days and has no inbox row is quarantined even if the window is longer,
     /// because a deployment with a shorter window may have applied it.
     pub fn inbox_window_raised(mut self, days: u16, since: jiff::Timestamp) -> Self {
-        self.inner.processor.raised_window = Some(crate::inbox::RaisedWindow { days, since });
+        self.draft.inner.processor.raised_window = Some(crate::inbox::RaisedWindow { days, since });
         self
     }
 
@@ -496,7 +439,7 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
         uncertainty: Duration,
         until: jiff::Timestamp,
     ) -> Self {
-        self.inner.processor.committer.restore_spans.add(from, uncertainty, until);
+        self.draft.inner.processor.committer.restore_spans.add(from, uncertainty, until);
         self
     }
 
@@ -505,20 +448,20 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// With quick requests, more gain little, because the CPU is the limit. With slow requests and large batches, 128 is
     /// faster. But each record in progress needs its own connection, which costs time after a cold start.
     pub fn concurrency(mut self, records: usize) -> Self {
-        self.inner.concurrency = records.max(1);
+        self.draft.inner.concurrency = records.max(1);
         self
     }
 
     /// Logs and acknowledges every event whose type has no handler. Such an event is lost if its type is misspelt, or if you
     /// have rolled back the version that handles it, so prefer [`ignore`](Self::ignore).
     pub fn acknowledge_unhandled(mut self) -> Self {
-        self.inner.processor.unhandled.ignored = None;
+        self.draft.inner.processor.unhandled.ignored = None;
         self
     }
 
     /// Acknowledges events of these types, and retries every other type that has no handler, as it does by default.
     pub fn ignore<'a>(mut self, event_types: impl IntoIterator<Item = &'a str>) -> Self {
-        let ignored = self.inner.processor.unhandled.ignored.get_or_insert_default();
+        let ignored = self.draft.inner.processor.unhandled.ignored.get_or_insert_default();
         ignored.extend(event_types.into_iter().map(str::to_owned));
         self
     }
@@ -561,14 +504,14 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     where
         F: Fn(&Envelope) -> Option<UpsertNext> + Send + Sync + 'static,
     {
-        self.inner.processor.unhandled.advance = Some(Box::new(next));
+        self.draft.inner.processor.unhandled.advance = Some(Box::new(next));
         self
     }
 
     /// Breaks the consumer on purpose, to show that the demo's audit finds it.
     #[cfg(feature = "fault-injection")]
     pub fn sabotage(mut self, sabotage: crate::support::fault::Sabotage) -> Self {
-        self.inner.processor.committer.sabotage = sabotage;
+        self.draft.inner.processor.committer.sabotage = sabotage;
         self
     }
 
@@ -577,92 +520,18 @@ impl<S: Clone + Send + Sync + 'static> Builder<S> {
     /// # Errors
     /// Returns [`BuildError`] if the consumer could not work.
     pub fn build(mut self) -> Result<Consumer<S>, BuildError> {
-        match self.mistakes().into_iter().next() {
-            Some(mistake) => Err(mistake),
-            None => Ok(self.finish()),
-        }
+        self.draft.check()?;
+        Ok(self.draft.finish())
     }
 
-    /// Returns everything that keeps the consumer from working, and chooses the table of pending calls.
-    fn mistakes(&mut self) -> Vec<BuildError> {
-        let processor = &mut self.inner.processor;
-        let name = processor.committer.consumer.clone();
-        let consumer = || name.clone();
-        let mut mistakes = Vec::new();
-        mistakes.extend(name_problem(&name).map(|problem| BuildError::InvalidName { name: consumer(), problem }));
-        mistakes.append(&mut self.early_mistakes);
-        if processor.handlers.is_empty() {
-            mistakes.push(BuildError::NoHandler(consumer()));
-        }
-        if let Some(problem) = processor.decoders.problem() {
-            mistakes.push(BuildError::Decoder { consumer: consumer(), problem });
-        }
-        if let Some(count) = processor.max_receive_count {
-            let fits =
-                retry_delay::check_receive_count(processor.retry_window, days(processor.retention.queue), count.get());
-            mistakes.extend(fits.err().map(|problem| BuildError::RetryWindow { consumer: consumer(), problem }));
-        }
-        if let Some(problem) = processor.committer.restore_spans.problem() {
-            mistakes.push(BuildError::RestoreSpan { consumer: consumer(), problem });
-        }
-        if self.needs_inbox && processor.committer.inbox.is_none() {
-            mistakes.push(BuildError::NoInbox(consumer()));
-        }
-        if let (true, Err(window)) = (self.forgets, processor.retention.check()) {
-            mistakes.push(BuildError::InboxWindow { consumer: consumer(), window });
-        }
-        #[cfg(feature = "http")]
-        if self.needs_provider && processor.calls.providers.is_empty() {
-            mistakes.push(BuildError::NoProvider(consumer()));
-        } else if let Err(problem) = processor.calls.finish(self.can_call) {
-            mistakes.push(BuildError::Calls { consumer: consumer(), problem });
-        }
-        if self.needs_on_unhandled && processor.unhandled.advance.is_none() {
-            mistakes.push(BuildError::NoOnUnhandled(consumer()));
-        }
-        if processor.committer.outbox.is_some() {
-            mistakes.extend(self.stop_of(|| self.inner.processor.decoders.report_uninherited_extensions()));
-        }
-        #[cfg(feature = "http")]
-        mistakes.extend(self.stop_of(|| self.inner.processor.calls.report_replaced_settings()));
-        mistakes
+    pub(crate) fn into_draft(self) -> Draft {
+        self.draft
     }
+}
 
-    /// Returns the error of a check that reports a mistake which the function does not allow.
-    fn stop_of(&self, check: impl FnOnce()) -> Option<BuildError> {
-        let Committer { consumer, database, .. } = &self.inner.processor.committer;
-        let stop = database.reporter.catch(check)?.to_string();
-        Some(BuildError::Stopped { consumer: consumer.clone(), stop })
-    }
-
-    /// Adds every mistake to those of the settings. One that a setting causes is named once, after that setting.
-    pub(crate) fn report_mistakes(&mut self, settings: &mut Reader) {
-        let processor = &self.inner.processor;
-        // Single writes work without an inbox, but only under preconditions, so that must be chosen by name.
-        let wants_inbox = !self.is_without_inbox && (self.needs_inbox || !processor.committer.items_only);
-        if wants_inbox && processor.committer.inbox.is_none() {
-            settings.string("INBOX_TABLE");
-        }
-        #[cfg(feature = "http")]
-        if self.can_call && processor.calls.table.is_none() && processor.calls.providers.is_empty() {
-            settings.string("PENDING_CALLS_TABLE");
-        }
-        for mistake in self.mistakes() {
-            let setting = match mistake {
-                BuildError::NoInbox(_) => Some("INBOX_TABLE"),
-                BuildError::InboxWindow { .. } => Some("INBOX_WINDOW_DAYS"),
-                BuildError::Calls { .. } => Some("PENDING_CALLS_TABLE"),
-                _ => None,
-            };
-            if !setting.is_some_and(|setting| settings.has_problem(setting)) {
-                settings.add(mistake.to_string());
-            }
-        }
-    }
-
-    /// Returns the consumer, whose type parameter only names the state for its user.
-    pub(crate) fn finish<T>(mut self) -> Consumer<T> {
-        self.inner.processor.open_tables();
-        Consumer { inner: Arc::new(self.inner), queue: self.queue, state: PhantomData }
+impl Builder {
+    /// Returns the same builder with a state. It must not have a handler yet.
+    pub(crate) fn with_state<S>(self, state: S) -> Builder<S> {
+        Builder { draft: self.draft, state: Arc::new(state) }
     }
 }

@@ -43,6 +43,7 @@ mod builder;
 mod calls;
 pub(crate) mod config;
 mod discard;
+pub(crate) mod draft;
 mod dry_run;
 mod events;
 mod executor;

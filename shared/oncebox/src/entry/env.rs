@@ -100,6 +100,11 @@ impl Env {
     /// The other settings of [`consumer::Config`] and [`outbox::Config`] apply too.
     #[cfg(feature = "consumer")]
     pub fn consumer<S: Clone + Send + Sync + 'static>(&self, name: &str, state: S) -> Builder<S> {
+        self.consumer_without_state(name).with_state(state)
+    }
+
+    #[cfg(feature = "consumer")]
+    fn consumer_without_state(&self, name: &str) -> Builder {
         if let Some(stated) = self.optional("CONSUMER_NAME").filter(|stated| stated != name) {
             self.report(
                 "CONSUMER_NAME",
@@ -110,7 +115,7 @@ impl Env {
         }
         self.consumer_name.replace(Some(name.to_owned()));
         let config = self.read(consumer::Config::read_what_is_set);
-        let mut builder = Consumer::with_state(name, self.database(), state).config(&config);
+        let mut builder = Consumer::new(name, self.database()).config(&config);
         if self.optional("OUTBOX_TABLE").is_some() {
             builder = builder.outbox(self.outbox_of(Some(name)));
         }
