@@ -38,6 +38,7 @@
 
 mod apply;
 mod batch;
+mod build_error;
 mod builder;
 #[cfg(feature = "http")]
 mod calls;
@@ -71,7 +72,8 @@ pub use crate::effect::error::{HandlerError, IntoHandlerError, Permanent};
 pub use crate::engine::Verdict;
 pub use crate::lambda::InvocationError;
 pub use batch::Consumer;
-pub use builder::{BuildError, Builder};
+pub use build_error::BuildError;
+pub use builder::Builder;
 pub use config::Config;
 pub use handler::{Handler, HandlerOutput, TryHandler};
 pub use queue::Queue;
