@@ -22,6 +22,9 @@
 //! If the transaction depends on an item, read the item in [`Outbox::run`]. A route of an HTTP API passes its transaction to
 //! [`Commit::run`](crate::Commit::run) instead.
 
+#[expect(clippy::module_inception, reason = "the outbox itself")]
+mod outbox;
+
 mod commit;
 mod config;
 mod decide;
@@ -30,8 +33,6 @@ mod escape;
 mod format;
 pub(crate) mod head;
 mod once;
-#[expect(clippy::module_inception, reason = "the outbox itself")]
-mod outbox;
 mod outgoing;
 mod repeated;
 mod restored;
