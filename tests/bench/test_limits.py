@@ -23,6 +23,7 @@ def printed(ratios, base="", status=0):
     with (
         mock.patch.dict(os.environ, BASE=base, QUICK="", WRITE=""),
         mock.patch.multiple(bench, build=mock.DEFAULT, contestants=lambda _: {name: name for name in names}, measure=measure),
+        mock.patch.object(bench, "sizes", return_value=""),
         contextlib.redirect_stderr(io.StringIO()),
         contextlib.redirect_stdout(io.StringIO()) as output,
     ):
