@@ -140,7 +140,7 @@ class Deployed(unittest.TestCase):
 
     def test_the_parameter_timers_is_named_only_while_timers_are_off(self):
         outbox = STARTER.parents[1] / "shared/oncebox/src/outbox"
-        timers = re.search(r'NO_TABLE: &str = "(.*)"', (outbox / "schedule.rs").read_text())[1]
+        timers = re.search(r'no_table = "(.*)"', (outbox / "outgoing.rs").read_text())[1]
         route = re.search(r'has no route: (.*)"', (outbox / "routes.rs").read_text())[1]
         for edits, expected in (([("Timers: 'true'", "Timers: 'false'")], ["Timers", "Routes"]), ([], ["Routes"])):
             self.update(*edits)
