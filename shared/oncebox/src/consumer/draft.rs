@@ -20,7 +20,9 @@ use crate::inbox::{Retention, days, name_problem};
 
 pub(super) const DEFAULT_RETRY_WINDOW: Duration = Duration::from_secs(DEFAULT_RETRY_HOURS as u64 * 3600);
 
-#[expect(missing_debug_implementations, reason = "only a sealed trait names it")]
+/// It is `pub` because a sealed trait names it.
+#[derive(derive_more::Debug)]
+#[debug("Draft({:?})", inner.processor.committer.consumer)]
 pub struct Draft {
     pub(super) inner: Inner,
     pub(super) needs_inbox: bool,
