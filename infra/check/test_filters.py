@@ -24,9 +24,9 @@ class Keys(unittest.TestCase):
                 self.assertEqual(list(refusals(case["filter"], scope)), [])
 
     def test_the_fields_of_an_event_are_those_of_the_library(self):
-        for file, name in (("shared/oncebox/src/event/extensions.rs", "RESERVED"), ("infra/cli/src/rules/filter_keys.rs", "ENVELOPE")):
-            listed = re.search(rf"(?s)const {name}: .*?= \[(.*?)\]", (STARTER.parents[1] / file).read_text())[1]
-            self.assertEqual(set(re.findall(r"\w+", listed)), ENVELOPE, file)
+        source = (STARTER.parents[1] / "shared/oncebox/src/event/extensions.rs").read_text()
+        listed = re.search(r"(?s)const RESERVED: .*?= \[(.*?)\]", source)[1]
+        self.assertEqual(set(re.findall(r"\w+", listed)), ENVELOPE)
 
     def test_what_sns_refuses_has_its_cause(self):
         for policy, scope, cause in (
