@@ -182,7 +182,7 @@ class Release(Trial):
         rows = json.loads(json.dumps(write(program_of_today())["since_heads"]["outbox"]).replace("Account", "Order"))
         puts = [{"Put": {"TableName": self.system.tables["outbox"], "Item": row | {"region": {"S": self.system.region}}}} for row in rows]
         self.system.aws["dynamodb"].transact_write_items(TransactItems=puts)
-        self.wait_until(lambda: [row["sk"] for row in self.rows("outbox")] == ["#head"])
+        self.wait_until(lambda: not self.rows("outbox"))
         messages = self.system.aws["sqs"].receive_message(QueueUrl=observer, MaxNumberOfMessages=10)["Messages"]
-        self.assertCountEqual([json.loads(each["Body"])["data"]["number"] for each in messages], [1, 2, 3])
+        self.assertEqual([json.loads(each["Body"])["data"]["number"] for each in messages], [1, 2, 3])
         self.assertEqual(self.rows("quarantine"), [])
