@@ -10,7 +10,13 @@ sys.path.append(str(HERE.parents[1] / "tests" / "compat"))
 from build import OUT, ROOT, Package, compile_file, today  # noqa: E402
 
 GENERATED = OUT / "generated"
-HEARTS = {"consumer/batch.rs": "process_records", "engine/commit.rs": "commit_once", "entry/router/commit.rs": "first_response"}
+HEARTS = {
+    "oncebox/src/consumer/batch.rs": "process_records",
+    "oncebox/src/engine/commit.rs": "commit_once",
+    "oncebox/src/entry/router/commit.rs": "first_response",
+    "oncebox/src/dynamodb/table/value/attribute.rs": "parse_each_form",
+    "oncebox-testing/src/system/mod.rs": "try_once",
+}
 ADVICE = "box the future in a function of the library that is not generic, as DECISIONS.md describes"
 
 
@@ -24,7 +30,7 @@ class Generated(unittest.TestCase):
         code = compile_file(ROOT / "tests/support/examples/readme.rs", GENERATED / "readme.ll", crates, "--emit=llvm-ir")
         self.assertLessEqual(lines(code), 40_000, ADVICE)
 
-    def test_the_ticket_shop_has_no_engine_and_no_router_of_its_own(self):
+    def test_the_ticket_shop_has_no_engine_router_or_test_kit_of_its_own(self):
         """Its size follows its handlers, so this looks for the functions at the heart of each part."""
         shop = Package(ROOT / "examples" / "tickets")
         crates = shop.library(GENERATED, today())
@@ -32,6 +38,6 @@ class Generated(unittest.TestCase):
         outputs = [shop.compile(file, GENERATED / f"{file.stem}.ll", crates, "--emit=llvm-ir", *flags) for file, *flags in files]
         functions = "\n".join(line for output in outputs for line in output.read_text().splitlines() if line.startswith("define "))
         for file, name in HEARTS.items():
-            self.assertIn(f"async fn {name}", (ROOT / "shared" / "oncebox" / "src" / file).read_text())
+            self.assertIn(f"fn {name}", (ROOT / "shared" / file).read_text())
             # A symbol has the length of each name before it.
             self.assertEqual(functions.count(f"{len(name)}{name}"), 0, f"{name}: {ADVICE}")

@@ -129,18 +129,9 @@ impl<T> Scenario<T> {
     /// Panics if there is no such event or more than one.
     #[track_caller]
     pub fn then_emitted<E: Event>(self, check: impl FnOnce(&E, &Envelope)) -> Self {
-        let emitted = self.emitted();
-        let mut matching = emitted.iter().filter(|envelope| envelope.event_type == E::TYPE);
-        match (matching.next(), matching.next()) {
-            (Some(envelope), None) => {
-                let _report = OnPanic(self.report());
-                check(&serde_json::from_str(envelope.data.get()).expect("the event has another shape"), envelope);
-            }
-            _ => {
-                let types: Vec<&String> = emitted.iter().map(|envelope| &envelope.event_type).collect();
-                self.fail(format_args!("expected one event {}, but the emitted events are {types:?}", E::TYPE));
-            }
-        }
+        let envelope = self.only_emitted(E::TYPE);
+        let _report = OnPanic(self.report());
+        check(&serde_json::from_str(envelope.data.get()).expect("the event has another shape"), &envelope);
         self
     }
 
@@ -192,6 +183,17 @@ impl<T> Scenario<T> {
         let rows = self.changes("outbox").into_iter().filter_map(|record| record.new_image);
         let bodies = rows.filter_map(|row| row.get("body").and_then(|body| body.as_s().ok()).cloned());
         bodies.map(|body| Envelope::parse(&body).expect("the outbox row has no event")).collect()
+    }
+
+    #[track_caller]
+    fn only_emitted(&self, event_type: &str) -> Envelope {
+        let mut emitted = self.emitted();
+        let types: Vec<String> = emitted.iter().map(|envelope| envelope.event_type.clone()).collect();
+        emitted.retain(|envelope| envelope.event_type == event_type);
+        match <[Envelope; 1]>::try_from(emitted) {
+            Ok([envelope]) => envelope,
+            Err(_) => self.fail(format_args!("expected one event {event_type}, but the emitted events are {types:?}")),
+        }
     }
 
     /// Fails the test with a report of what happened.

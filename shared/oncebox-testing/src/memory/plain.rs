@@ -19,10 +19,14 @@ impl MemoryStore {
     /// Panics if the table does not exist or the item is invalid.
     #[track_caller]
     pub fn put_value(&self, table: &str, value: impl Serialize) {
-        let mut item = match to_item(&value) {
-            Ok(item) => item,
+        match to_item(&value) {
+            Ok(item) => self.put_with_binary_keys(table, item),
             Err(error) => panic!("{error}"),
-        };
+        }
+    }
+
+    #[track_caller]
+    fn put_with_binary_keys(&self, table: &str, mut item: Item) {
         for name in self.with(table, |table| table.key_names().cloned().collect::<Vec<_>>()) {
             if let Some(KeyValue::Binary(bytes)) = item.get(&name).and_then(|value| KeyValue::lookup(value, None)) {
                 item.insert(name, AttributeValue::B(bytes.into()));

@@ -135,10 +135,15 @@ impl System {
     /// * the queues never become empty.
     #[track_caller]
     pub fn run(&self, mut test: impl FnMut(&mut Run)) {
+        self.run_all(&mut test);
+    }
+
+    #[track_caller]
+    fn run_all(&self, test: &mut dyn FnMut(&mut Run)) {
         let mut seeds = self.seeds.clone().unwrap_or_else(|| vec![order::IN_ORDER]);
         let mut requests = Vec::new();
         while let Some(&seed) = seeds.get(requests.len()) {
-            let run = self.run_once(seed, None, &mut test);
+            let run = self.run_once(seed, None, test);
             if self.seeds.is_none() && seed == order::IN_ORDER {
                 seeds.extend(order::default_seeds(run.messages()));
             }
@@ -153,14 +158,14 @@ impl System {
         for (seed, requests) in seeds.into_iter().zip(requests).filter(|(seed, _)| self.crashes && has_crashes(*seed)) {
             for request in 1..=requests {
                 for is_after in [false, true] {
-                    self.run_once(seed, Some(Crash { request, is_after }), &mut test);
+                    self.run_once(seed, Some(Crash { request, is_after }), test);
                 }
             }
         }
     }
 
     #[track_caller]
-    fn run_once(&self, seed: u64, crash: Option<Crash>, test: &mut impl FnMut(&mut Run)) -> Run {
+    fn run_once(&self, seed: u64, crash: Option<Crash>, test: &mut dyn FnMut(&mut Run)) -> Run {
         match find_unguarded_writer(|| self.try_once(seed, crash, test)) {
             (_, Some(table)) => panic!(
                 "one function declares table {table:?} with guarded_by, and one writes its rows without that, so a list can miss \
@@ -172,7 +177,7 @@ impl System {
     }
 
     /// Returns the run, or why it has failed.
-    fn try_once(&self, seed: u64, crash: Option<Crash>, test: &mut impl FnMut(&mut Run)) -> Result<Run, String> {
+    fn try_once(&self, seed: u64, crash: Option<Crash>, test: &mut dyn FnMut(&mut Run)) -> Result<Run, String> {
         // The library takes the random part of its delays from this generator.
         fastrand::seed(seed);
         let mut run = Run::start(&self.setup, Order::new(seed), crash)?;

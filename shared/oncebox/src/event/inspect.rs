@@ -38,7 +38,11 @@ pub(crate) fn check_finite(data: &impl Serialize) -> Checked {
 pub(super) fn with_sorted_sets(data: &impl Serialize, json: &str) -> Option<String> {
     let lists = RefCell::default();
     data.serialize(Search { field: ROOT, lists: Some(&lists) }).ok()?;
-    let mut lists = Some(lists.into_inner()).filter(|lists| lists.iter().any(Option::is_some))?.into_iter();
+    sort_members(lists.into_inner(), json)
+}
+
+fn sort_members(lists: Vec<Option<Vec<String>>>, json: &str) -> Option<String> {
+    let mut lists = Some(lists).filter(|lists| lists.iter().any(Option::is_some))?.into_iter();
     let (mut sorted, mut rest) = (json.to_owned(), json);
     while let Some((token, after)) = next_token(rest) {
         rest = after;

@@ -148,7 +148,16 @@ pub(in crate::dynamodb::table) fn number_text(number: &BigDecimal) -> Result<Str
 /// Returns why the item does not fit `T`, without its values.
 #[doc(hidden)]
 pub fn from_item<T: DeserializeOwned>(item: &Item) -> Result<T, String> {
-    let item = &*user_view(item);
+    let (item, mut value) = (&*user_view(item), None);
+    parse_each_form(item, &mut |form, long| {
+        value = exact::from_item::<T>(form, long, None).ok();
+        value.is_some()
+    });
+    value.ok_or_else(|| format!("the item {}", mismatch::<T>(item.clone())))
+}
+
+/// Calls `parse`, which returns whether it has succeeded. The result of the last call counts.
+fn parse_each_form(item: &Item, parse: &mut dyn FnMut(&Item, Long) -> bool) {
     let is_long_number = |value: &AttributeValue| match value {
         AttributeValue::Ns(texts) => texts.iter().any(|text| is_long(text)),
         value => value.as_n().is_ok_and(|text| is_long(text)),
@@ -165,18 +174,15 @@ pub fn from_item<T: DeserializeOwned>(item: &Item) -> Result<T, String> {
         item.values_mut().for_each(bytes_to_lists);
         item
     });
-    let read = |long| {
-        let parse = |parsed| rest::reading(parsed, item, || exact::from_item::<T>(parsed, long, None).ok());
-        with_lists.iter().chain([item]).find_map(parse)
-    };
+    let mut read =
+        |long| with_lists.iter().chain([item]).any(|form| rest::reading(form, item, &mut || parse(form, long)));
     // Serde hides the types inside a flattened struct or an enum. One that takes any text is not asking for digits.
-    let attempts: &[Long] = match has_long.then(|| read(Long::OtherText).is_some()) {
+    let attempts: &[Long] = match has_long.then(|| read(Long::OtherText)) {
         None => &[Long::Number],
         Some(true) => &[Long::Number, Long::Digits],
         Some(false) => &[Long::Digits, Long::Number],
     };
-    let value = attempts.iter().find_map(|long| read(*long));
-    value.ok_or_else(|| format!("the item {}", mismatch::<T>(item.clone())))
+    attempts.iter().any(|long| read(*long));
 }
 
 /// Returns whether an item fits `T` with its bytes as they are.

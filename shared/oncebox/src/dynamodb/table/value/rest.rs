@@ -149,8 +149,10 @@ impl<'de> Visitor<'de> for Names {
 }
 
 /// Gives each [`Rest`] that `parse` creates its fields. `parsed` is what that reads, which can have the bytes of `stored` as lists.
-pub(super) fn reading<T>(parsed: &Item, stored: &Item, parse: impl FnOnce() -> Option<T>) -> Option<T> {
-    let (value, read) = READ.sync_scope(RefCell::default(), || Some((parse()?, READ.with(RefCell::take))))?;
+pub(super) fn reading(parsed: &Item, stored: &Item, parse: &mut dyn FnMut() -> bool) -> bool {
+    let Some(read) = READ.sync_scope(RefCell::default(), || parse().then(|| READ.with(RefCell::take))) else {
+        return false;
+    };
     if !read.is_empty() {
         let mut index = Index::new();
         index_fields(parsed, stored, &mut index);
@@ -159,7 +161,7 @@ pub(super) fn reading<T>(parsed: &Item, stored: &Item, parse: impl FnOnce() -> O
             fields.get_or_init(|| found.map(|&(name, value)| (name.clone(), value.clone())).collect());
         }
     }
-    Some(value)
+    true
 }
 
 /// Lets each [`Rest`] skip its fields in the parses of `check`, as a struct without one would.
@@ -211,7 +213,7 @@ impl Serialize for Position {
 }
 
 /// Gives the value that `serialise` returns the fields of each [`Rest`] in it.
-pub(super) fn writing(serialise: impl FnOnce() -> Option<AttributeValue>) -> Option<AttributeValue> {
+pub(super) fn writing(serialise: &dyn Fn() -> Option<AttributeValue>) -> Option<AttributeValue> {
     let (mut value, written) =
         WRITTEN.sync_scope(RefCell::default(), || Some((serialise()?, WRITTEN.with(RefCell::take))))?;
     if !written.is_empty() {

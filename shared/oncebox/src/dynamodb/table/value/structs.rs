@@ -36,7 +36,7 @@ pub fn to_item<T: Serialize>(value: &T) -> Result<Item, NotAnItem> {
 
 /// Converts the value of one attribute, as [`to_item`] does.
 pub(super) fn to_attribute<T: Serialize>(value: &T) -> Option<AttributeValue> {
-    rest::writing(|| {
+    rest::writing(&|| {
         let mut value = serde_dynamo::to_attribute_value(value).ok()?;
         unwrap_numbers(&mut value);
         Some(value)
@@ -62,11 +62,14 @@ fn unwrap_numbers(value: &mut AttributeValue) {
 
 /// Says why an item cannot be read as `T`, and what to do. The error of `serde_dynamo` can quote the item.
 pub(crate) fn mismatch<T: DeserializeOwned>(item: Item) -> String {
-    let cause = shape::explain_item::<T>(&as_json(&AttributeValue::M(item)).to_string());
+    describe_mismatch(item, type_name::<T>(), shape::explain_item::<T>)
+}
+
+fn describe_mismatch(item: Item, type_name: &str, explain: fn(&str) -> Option<String>) -> String {
+    let cause = explain(&as_json(&AttributeValue::M(item)).to_string());
     format!(
-        "does not fit the type {}{}; correct the item or the type, in which an Option or #[serde(default)] accepts a \
+        "does not fit the type {type_name}{}; correct the item or the type, in which an Option or #[serde(default)] accepts a \
          missing attribute",
-        type_name::<T>(),
         cause.map(|cause| format!(": {cause}")).unwrap_or_default()
     )
 }
