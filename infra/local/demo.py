@@ -110,7 +110,7 @@ def demonstrate(binaries: Path | None, account_report: Report | None) -> int:
         files = ("--template", str(bootstrap.ROOT / TEMPLATES[stack]), "--binaries", str(binaries or BINARIES))
         settings = [f"--env={function}:{name}={value}" for function, name, value in variables]
         # Each failure doubles the delay of a message, so the whole run would wait for the one that met the most faults.
-        settings += [f"--longest-retry-delay={max(HTTP_TIMEOUT, outage // 4)}"]
+        settings += [f"--longest-retry-delay={max(2, outage // 4)}"]
         if stack == "localstack":
             names = (f"{kind}{what}TimeoutSeconds" for kind in ("", "Http") for what in ("Function", "Visibility"))
             settings += ["--localstack", *(f"--parameter={name}={LOCALSTACK_TIMEOUT}" for name in names)]

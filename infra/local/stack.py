@@ -11,7 +11,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from grants import grant_for_setting
 from oncebox_dev import operations
 from oncebox_dev import stack as stacks
-from oncebox_dev.binaries import Binaries
+from oncebox_dev.binaries import Binaries, Copied
 from oncebox_dev.permissions import OPERATOR_ROLE_ARN
 from oncebox_dev.stack import Names
 from oncebox_dev.template import Template
@@ -24,10 +24,14 @@ GONE = ("AWS.SimpleQueueService.NonExistentQueue", "QueueDoesNotExist", "Resourc
 
 
 def deploy(aws: dict, stack: str, path: Path, binaries: Path, parameters: dict[str, str], variables: list[tuple[str, str, str]],
-           adapt: stacks.Adapt | None = None) -> Names:
-    """Creates the stack, and a bucket with the same name. `variables` are additional ones: function, name and value."""
+           adapt: stacks.Adapt | None = None, copies: Path | None = None) -> Names:
+    """Creates the stack, and a bucket with the same name. `variables` are additional ones: function, name and value.
+
+    With the folder `copies`, the emulator runs the binaries from there, which saves the seconds for packing them.
+    """
     template, parameters = _temporary(path, parameters, variables)
-    return stacks.deploy(aws, stack, template, Binaries(binaries, LOCAL / "package"), parameters, adapt)
+    packages = Copied(binaries, copies) if copies else Binaries(binaries, LOCAL / "package")
+    return stacks.deploy(aws, stack, template, packages, parameters, adapt)
 
 
 def update(aws: dict, stack: str, path: Path, binaries: Path, parameters: dict[str, str]) -> Names:

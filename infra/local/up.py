@@ -112,7 +112,7 @@ def main(options: argparse.Namespace) -> None:
             elif options.localstack:
                 deployed = deploy(aws, STACK, options.template, options.binaries, parameters, options.env, portable)
             else:
-                deployed = deploy(aws, STACK, options.template, options.binaries, parameters, options.env)
+                deployed = deploy(aws, STACK, options.template, options.binaries, parameters, options.env, copies=emulator.folder / "binaries")
                 correct(aws, deployed)
                 create_operator(aws, STACK)
             names |= vars(deployed) | {"operator_access_key_id": OPERATOR}

@@ -85,3 +85,12 @@ class Installed(Binaries):
 
     def origins(self) -> list[Path]:
         return [file for file, _ in self._origins.values()]
+
+
+class Copied(Binaries):
+    """Installs each binary in `cache` when its package is needed. Only an emulator on this machine can run such a package."""
+
+    def zip(self, name: str) -> Path:
+        installed = Installed(self.cache, self.cache)
+        installed.install(name, self.find(name))
+        return installed.zip(name)

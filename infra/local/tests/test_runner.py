@@ -2,12 +2,13 @@
 
 import os
 import shutil
+import subprocess
 import tempfile
 import unittest
 import zipfile
 from pathlib import Path
 
-from oncebox_dev.binaries import Binaries
+from oncebox_dev.binaries import Binaries, Copied
 from oncebox_dev.clients import clients, invoke
 from oncebox_dev.emulator import Emulator
 from oncebox_dev.output.changes import as_json, plain
@@ -56,6 +57,13 @@ class Runner(unittest.TestCase):
             shutil.copy(shutil.which("true"), self.folder / name / "relay")
             packages.append(Binaries(self.folder / name, self.binaries.cache).zip("relay"))
         self.assertEqual(len({package for package in packages if package.exists()}), 2)
+
+    def test_a_copied_function_stays_the_same_after_another_build(self):
+        shutil.copy(shutil.which("true"), self.folder / "relay")
+        with zipfile.ZipFile(Copied(self.folder, self.folder / "it's a copy").zip("relay")) as package:
+            script = package.read("bootstrap")
+        shutil.copy(shutil.which("false"), self.folder / "relay")
+        self.assertEqual(subprocess.run(["sh"], input=script).returncode, 0)
 
     def test_the_newer_of_binary_and_zip_is_deployed(self):
         (self.folder / "f").mkdir()
