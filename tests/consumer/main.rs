@@ -10,7 +10,6 @@ mod folding;
 mod inbox;
 mod messages;
 mod mistakes;
-mod puts;
 mod repairs;
 mod single_writes;
 mod system;

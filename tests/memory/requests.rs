@@ -8,8 +8,11 @@ use oncebox::prelude::*;
 use oncebox_testing::{Given, HttpRequest};
 use serde_json::json;
 
-const SIZE: usize = 5_000_000;
 const JSON: &str = "application/json";
+
+fn body_size() -> usize {
+    oncebox_tests::case(1_000_000, 5_000_000)
+}
 
 fn uploads(env: &Env) -> impl Function {
     let upload = async |commit: Commit, body: Bytes| {
@@ -22,7 +25,7 @@ fn uploads(env: &Env) -> impl Function {
 #[track_caller]
 fn assert_lean(path: &str, content_type: &str, body: String, status: u16) {
     let size = body.len();
-    assert!(size.abs_diff(SIZE) < SIZE / 10, "{size}");
+    assert!(size.abs_diff(body_size()) < body_size() / 10, "{size}");
     let event = json!(HttpRequest::new("POST", path).key("k").body(content_type, body)).to_string();
 
     let api = Given::new().producer_function(uploads);
@@ -37,7 +40,7 @@ fn assert_lean(path: &str, content_type: &str, body: String, status: u16) {
 }
 
 fn repeated(part: &str) -> String {
-    part.repeat(SIZE / part.len())
+    part.repeat(body_size() / part.len())
 }
 
 #[test]
@@ -52,13 +55,13 @@ fn small_objects() {
 
 #[test]
 fn one_wide_object() {
-    let members = String::from_iter((0..SIZE / 10).rev().map(|number| format!(r#""{number:x}":0,"#)));
+    let members = String::from_iter((0..body_size() / 10).rev().map(|number| format!(r#""{number:05x}":0,"#)));
     assert_lean("/", JSON, format!(r#"{{{members}"":0}}"#), 200);
 }
 
 #[test]
 fn deep_nesting() {
-    let depth = SIZE / r#"{"a":}"#.len();
+    let depth = body_size() / r#"{"a":}"#.len();
     assert_lean("/", JSON, format!("{}0{}", r#"{"a":"#.repeat(depth), "}".repeat(depth)), 200);
 }
 
