@@ -113,8 +113,8 @@ test: ## test library, test kit and functions, with only what the demo needs
 	@set -o pipefail; $(CARGO_TEST) --lib $(SUITES:%=--test %) -- --format terse $(SLOW_TESTS:%=--skip %) $(QUIETLY)
 	@echo '[3/3] Sending orders through the functions on the emulator'
 	@$(CARGO_TEST) --test scenarios -- --exact $(END_TO_END)
-	@echo 'All passed. Left out: the slowest tests, unit tests and puts of the library, property suites, simulation, exploration, other'
-	@echo 'scenarios, old formats, costs, examples and docs, the CLI and its page, templates and scripts. `make test-all` runs them too.'
+	@echo 'All passed. `make test-rust` adds the slowest tests, the unit tests of the library, and the suites for puts, properties, simulation,'
+	@echo 'exploration, old formats, costs, examples and docs. `make test-all` also adds the other scenarios, the CLI, templates and scripts.'
 
 .PHONY: quick test-rust
 quick: ## check an edit of the library in about a minute: TEST=consumer|puts|relay|http|router|unit, ONLY=guards::
@@ -147,7 +147,7 @@ test-rest: test-tools build ## run the tests of test-all, except for those of te
 	echo test-scripts test-demo test-guides | xargs -n 1 -P 2 $(RUN)
 
 .PHONY: test-suites test-rules test-demo test-guides test-scripts
-test-suites: ## run the Rust tests that test leaves out
+test-suites: ## run the Rust tests that test leaves out, after test-tools and build
 	$(NEXTEST) nextest run $(TESTS) --all-targets -E 'not ($(TESTED))'
 
 test-rules: ## test the lint rules

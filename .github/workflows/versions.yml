@@ -51,6 +51,7 @@ jobs:
       - run: rustup update stable && cargo update
       - run: make demo
       - run: make test
+      - run: make test-rust
 
   macos:
     runs-on: macos-15
@@ -60,7 +61,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install
-      - run: cargo test --locked --workspace --features fault-injection --test consumer --test relay --test http --test router
+      - run: cargo test --locked --workspace --features fault-injection --test consumer --test puts --test relay --test http --test router
       - run: make demo
       - name: follow getting started
         run: |
