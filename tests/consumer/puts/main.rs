@@ -325,15 +325,20 @@ fn a_tombstone_must_say_that_it_replaces_the_item() {
 
 #[test]
 fn allowing_the_mistake_changes_no_put_and_the_receipt_is_that_of_the_whole_put() {
+    #[derive(Serialize, Deserialize)]
+    struct Payment {
+        account: String,
+        handler: String,
+    }
+    oncebox::event!(Payment = "Payment", aggregate "Account", id account);
+
     let receipts = ["", ERASES].map(|allowed| {
         let handle = async |_: Message<Value>, reads: Reads| {
             let effects = Effects::new().apply(count(reads.get_item(&items(), "a").await?.unwrap()));
-            Ok::<_, HandlerError>(
-                effects.emit(crate::fixture::Payment { account: "a".into(), handler: crate::fixture::Does::Pay }),
-            )
+            Ok::<_, HandlerError>(effects.emit(Payment { account: "a".into(), handler: "Pay".into() }))
         };
         let given = given(&stored(json!({"id": "a", "n": 4, "email": "x"}))).setting("ALLOW_MISTAKES", allowed);
-        let scenario = given.consumer(|kit| crate::fixture::builder(kit).on_type("Step", handle).build());
+        let scenario = given.function(|env| env.consumer("payments", ()).on_type("Step", handle));
         let scenario = scenario.when(step()).then_applied();
         let scenario = scenario.then_item("items", ["a"], |item| assert!(item.contains_key("email")));
         let row = scenario.kit().memory().items("inbox").remove(0);
