@@ -60,7 +60,7 @@ build-release: ## build the packages to deploy, for arm64 or with ARCH=--x86-64
 # `make test` runs the unit tests, these suites, and one scenario. With `-p`, Cargo would compile the AWS SDK again.
 SUITES := consumer relay http router memory samples totals
 END_TO_END := orders::an_order_is_charged_and_reserved_once_and_a_rejected_order_is_refunded
-# It leaves out the unit tests of these packages. Those of oncebox would compile the whole library a second time.
+# `make test` leaves out the unit tests of these packages. Those of oncebox would compile the whole library a second time.
 LEFT_OUT := oncebox oncebox-sim oncebox-explore catalog tickets
 # Parts of the names of the slowest tests, which `make test` and `make quick` skip.
 SLOW_TESTS := \

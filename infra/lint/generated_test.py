@@ -17,7 +17,7 @@ HEARTS = {
     "oncebox/src/dynamodb/table/value/attribute.rs": "parse_each_form",
     "oncebox-testing/src/system/mod.rs": "try_once",
 }
-ADVICE = "box the future in a function of the library that is not generic, as DECISIONS.md describes"
+ADVICE = "pass a boxed future or a dyn closure to a function that is not generic, as DECISIONS.md describes"
 
 
 def lines(file):

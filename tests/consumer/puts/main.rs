@@ -325,6 +325,7 @@ fn a_tombstone_must_say_that_it_replaces_the_item() {
 
 #[test]
 fn allowing_the_mistake_changes_no_put_and_the_receipt_is_that_of_the_whole_put() {
+    // The expected receipt was recorded with this event.
     #[derive(Serialize, Deserialize)]
     struct Payment {
         account: String,

@@ -138,6 +138,7 @@ impl System {
         self.run_all(&mut test);
     }
 
+    /// With `dyn`, this is compiled once here, and not for each test of a user.
     #[track_caller]
     fn run_all(&self, test: &mut dyn FnMut(&mut Run)) {
         let mut seeds = self.seeds.clone().unwrap_or_else(|| vec![order::IN_ORDER]);

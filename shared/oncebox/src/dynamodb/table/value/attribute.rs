@@ -156,7 +156,8 @@ pub fn from_item<T: DeserializeOwned>(item: &Item) -> Result<T, String> {
     value.ok_or_else(|| format!("the item {}", mismatch::<T>(item.clone())))
 }
 
-/// Calls `parse`, which returns whether it has succeeded. The result of the last call counts.
+/// Offers `parse` the item with bytes as lists or as they are, and with long numbers as numbers or as text, until it returns
+/// true. An earlier call can be only a probe of the type, so the caller must keep the value of the last call.
 fn parse_each_form(item: &Item, parse: &mut dyn FnMut(&Item, Long) -> bool) {
     let is_long_number = |value: &AttributeValue| match value {
         AttributeValue::Ns(texts) => texts.iter().any(|text| is_long(text)),

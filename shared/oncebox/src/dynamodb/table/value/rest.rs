@@ -149,6 +149,7 @@ impl<'de> Visitor<'de> for Names {
 }
 
 /// Gives each [`Rest`] that `parse` creates its fields. `parsed` is what that reads, which can have the bytes of `stored` as lists.
+/// Both `parse` and this function return whether the item fits the type.
 pub(super) fn reading(parsed: &Item, stored: &Item, parse: &mut dyn FnMut() -> bool) -> bool {
     let Some(read) = READ.sync_scope(RefCell::default(), || parse().then(|| READ.with(RefCell::take))) else {
         return false;
