@@ -5,5 +5,6 @@ mod gapless_numbers;
 mod monthly_job;
 mod once_per_order;
 mod pending_payout;
+mod periods;
 mod reminder;
 mod shared_table;

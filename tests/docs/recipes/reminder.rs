@@ -14,9 +14,10 @@ use serde_json::json;
 
 const DAY: Duration = Duration::from_hours(24);
 
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Appointment {
     id: String,
+    title: String,
     starts_at: Timestamp,
 }
 
@@ -27,16 +28,16 @@ struct ReminderDue {
 }
 oncebox::event!(ReminderDue = "ReminderDue", aggregate "Appointment", id id);
 
-/// Creates or moves an appointment.
+/// Creates, edits or moves an appointment.
 async fn save(commit: Commit, State(table): State<Table>, Json(new): Json<Appointment>) -> Response {
     let save = async |reads: Reads| {
         let old: Option<Appointment> = reads.get_item(&table, &new.id).await?;
+        let saved = Transaction::new().apply(table.put(&new));
         // Setting the timer again would repeat a reminder that was already sent.
         if old.is_some_and(|old| old.starts_at == new.starts_at) {
-            return Ok((Transaction::new(), ()));
+            return Ok((saved, ()));
         }
         let due = ReminderDue { id: new.id.clone(), starts_at: new.starts_at };
-        let saved = Transaction::new().apply(table.put(&new));
         Ok((saved.schedule("reminder", new.starts_at.checked_sub(DAY)?, due), ()))
     };
     commit.run(save).await
@@ -93,7 +94,8 @@ fn system_with(subscription: Subscription) -> System {
 
 /// The kit's clock starts at 2027-01-15 08:00.
 fn book(run: &mut Run, day_of_january: u8, key: &str) {
-    let appointment = json!({ "id": "a-1", "starts_at": format!("2027-01-{day_of_january}T08:00:00Z") });
+    let starts_at = format!("2027-01-{day_of_january}T08:00:00Z");
+    let appointment = json!({ "id": "a-1", "title": key, "starts_at": starts_at });
     assert_eq!(run.request(api, HttpRequest::post("/appointments", appointment).key(key)).status(), 200);
 }
 
@@ -102,7 +104,7 @@ fn emails(run: &Run) -> usize {
 }
 
 #[test]
-fn one_reminder_is_sent_also_after_a_lost_response_and_another_save() {
+fn one_reminder_is_sent_also_after_a_lost_response_and_an_edit_of_the_title() {
     system().run(|run| {
         run.provider("EMAIL").idempotent("Idempotency-Key").on_send(ProviderResult::ResponseLost);
         book(run, 17, "first");
@@ -111,7 +113,7 @@ fn one_reminder_is_sent_also_after_a_lost_response_and_another_save() {
         run.wait_until("2027-01-16T09:00Z");
         book(run, 17, "second");
         run.wait(2 * DAY);
-        assert_eq!(emails(run), 1);
+        assert_eq!((emails(run), &run.item("appointments", "a-1")["title"]), (1, &json!("second")));
     });
 }
 
