@@ -1,7 +1,7 @@
 """The releases that checks build or deploy. What the others have stored is frozen in stored/frozen."""
 
 # Its documented programs must keep working, and users can roll back to it.
-NEWEST = "4654db60"
+NEWEST = "4572095c"
 
 # The first release of format 2, and the oldest whose stack can be updated.
 OLDEST = "f67e256"
