@@ -3,11 +3,11 @@
 {%- if user == "git" %}{% assign oncebox = oncebox | replace_first: ":", "/" | prepend: "ssh://" %}{% endif -%}
 # The runner of oncebox, as pip finds it, and its CLI, as Cargo finds it.
 {%- if packages != "" %}
-RUNNER := {{ packages }}/oncebox_dev-0.5.0-py3-none-any.whl
-CLI := --path {{ packages }}/oncebox-cli-0.5.0 --config 'patch.crates-io.oncebox.path="{{ packages }}/oncebox-0.5.0"'
+RUNNER := {{ packages }}/oncebox_dev-0.6.0-py3-none-any.whl
+CLI := --path {{ packages }}/oncebox-cli-0.6.0 --config 'patch.crates-io.oncebox.path="{{ packages }}/oncebox-0.6.0"'
 {%- elsif oncebox == "registry" %}
-RUNNER := oncebox-dev==0.5.0
-CLI := oncebox-cli --version 0.5.0
+RUNNER := oncebox-dev==0.6.0
+CLI := oncebox-cli --version 0.6.0
 {%- elsif oncebox contains "://" %}
 RUNNER := git+{{ oncebox }}\#subdirectory=infra/dev
 CLI := --git '{{ oncebox }}' oncebox-cli
