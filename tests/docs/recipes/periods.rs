@@ -42,13 +42,16 @@ fn closings(env: &Env) -> impl Function {
 #[test]
 fn each_hour_is_closed_once_although_every_use_sets_its_timer_and_the_closings_are_late() {
     let system = Given::new().strict().table("hours", ["id"]).system().function(uses, ["Used"]);
-    system.function(closings, Subscription::from(["HourEnded"]).delay(3 * HOUR)).seeds([0, 1]).run(|run| {
-        for _ in 0..15 {
-            run.publish(&Used { meter: "m".into() });
-            run.wait(HOUR / 3);
-        }
-        run.settle();
-        let hours = run.items("hours");
-        assert_eq!(Vec::from_iter(hours.iter().map(|hour| &hour["closings"])), [1; 5]);
-    });
+    system
+        .function(closings, Subscription::from(["HourEnded"]).delay(3 * HOUR))
+        .seeds([0, 1])
+        .run(|run| {
+            for _ in 0..15 {
+                run.publish(&Used { meter: "m".into() });
+                run.wait(HOUR / 3);
+            }
+            run.settle();
+            let hours = run.items("hours");
+            assert_eq!(Vec::from_iter(hours.iter().map(|hour| &hour["closings"])), [1; 5]);
+        });
 }

@@ -211,3 +211,62 @@ fn a_cancelled_plan_whose_call_is_pending_does_not_replace_the_new_plan() {
         assert_eq!(["gold", "basic"].map(|plan| run.item("plans", "a")[plan].clone()), [1, 2]);
     });
 }
+
+/// Sets the timer to fire in `delay`, with a note.
+fn set_timer(run: &mut Run, delay: Duration, note: &str) {
+    run.call(async |kit| {
+        kit.outbox().commit(Transaction::new().schedule("renew", delay, ended("a", note))).await.unwrap()
+    });
+}
+
+fn charged(run: &Run) -> Vec<serde_json::Value> {
+    run.provider("BANK").carried_out().iter().map(|charge| charge.body["note"].clone()).collect()
+}
+
+#[test]
+fn the_last_instalment_does_not_cancel_the_next_purchase() {
+    fn billing(env: &Env) -> impl Function {
+        env.consumer("billing", ()).http(env.provider("BANK")).on(async |event: Message<HoldEnded>| {
+            let call = HttpCall::idempotent(Request::post("/charges").json(&*event)?, DAY);
+            Ok(call.then(async move |_, _| match event.note.as_str() {
+                "last" => Ok(charge("renewals").cancel::<HoldEnded>("a", "renew")),
+                _ => Ok(charge("renewals").schedule("renew", MONTH, ended("a", "last"))),
+            }))
+        })
+    }
+    given().system().seeds([0]).function(billing, Subscription::all()).run(|run| {
+        run.provider("BANK").idempotent("Idempotency-Key").down_for(120 * MINUTE);
+        set_timer(run, Duration::ZERO, "last");
+        run.wait(60 * MINUTE);
+        set_timer(run, MONTH, "first");
+        run.wait(12 * MONTH);
+        assert_eq!(charged(run), ["last", "first", "last"]);
+    });
+}
+
+#[test]
+fn a_then_that_writes_an_item_and_loses_its_schedule_commits_and_rings_the_alarm() {
+    for writes in [true, false] {
+        let renew = move |event: Message<HoldEnded>| async move {
+            let next = move || {
+                if writes { charge("renewals") } else { Effects::new() }.schedule("renew", MONTH, ended("a", "next"))
+            };
+            let call =
+                HttpCall::idempotent(Request::post("/charges").json(&*event)?, DAY).then(async move |_, _| Ok(next()));
+            Ok::<_, HandlerError>((event.note == "due").then_some(call))
+        };
+        let billing = move |env: &'static Env| env.consumer("billing", ()).http(env.provider("BANK")).on(renew);
+        let (log, _guard) = oncebox_tests::Capture::start("info");
+        let given = Given::new().setting("BANK_URL", "https://bank.test").table("plans", ["id"]);
+        given.system().seeds([0]).function(billing, Subscription::all()).run(|run| {
+            run.provider("BANK").idempotent("Idempotency-Key").down_for(60 * MINUTE);
+            set_timer(run, Duration::ZERO, "due");
+            run.wait(10 * MINUTE);
+            set_timer(run, 3 * DAY, "postponed");
+            run.wait(100 * DAY);
+            assert_eq!((charged(run).len(), run.item("plans", "a").is_object()), (1, writes));
+            assert_eq!(run.mistakes(), Vec::from_iter(writes.then_some("timer-left-out")));
+        });
+        assert_eq!(log.text().contains(r#""Mistakes":1"#), writes);
+    }
+}

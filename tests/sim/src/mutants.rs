@@ -62,6 +62,8 @@ pub enum Mutant {
     BlindRepeat,
     /// A handler sets its timer again even if another commit has set it.
     ReplacesNewer,
+    /// A handler cancels its timer even if another commit has set it.
+    CancelsNewer,
     /// A fired row keeps the attributes by which a run recognises a waiting one.
     FiredRowWaits,
     /// A restore takes the inbox back too, so that nothing remembers what has left the service.
@@ -82,7 +84,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All mutants with a mistake.
-    pub const ALL: [Self; 35] = [
+    pub const ALL: [Self; 36] = [
         Self::DualWrite,
         Self::CheckThenInsert,
         Self::AcknowledgeFirst,
@@ -110,6 +112,7 @@ impl Mutant {
         Self::NoMark,
         Self::BlindRepeat,
         Self::ReplacesNewer,
+        Self::CancelsNewer,
         Self::FiredRowWaits,
         Self::NoReceipts,
         Self::DiscardWithoutRow,
@@ -152,6 +155,7 @@ impl Mutant {
             Self::NoMark => ("no-mark", false, &[]),
             Self::BlindRepeat => ("blind-repeat", false, &[]),
             Self::ReplacesNewer => ("replaces-newer", false, &[]),
+            Self::CancelsNewer => ("cancels-newer", false, &[]),
             Self::FiredRowWaits => ("fired-row-waits", false, &[]),
             Self::NoReceipts => ("no-receipts", false, &[]),
             Self::DiscardWithoutRow => ("discard-without-row", false, &[]),
@@ -182,6 +186,7 @@ impl Mutant {
             Self::NoMark => Some(Flaw::NoMark),
             Self::BlindRepeat => Some(Flaw::BlindRepeat),
             Self::ReplacesNewer => Some(Flaw::ReplacesNewer),
+            Self::CancelsNewer => Some(Flaw::CancelsNewer),
             Self::FiredRowWaits => Some(Flaw::FiredRowWaits),
             _ => None,
         }

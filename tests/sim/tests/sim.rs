@@ -147,6 +147,7 @@ fn the_mistake_of_every_mutant_is_found() {
             Mutant::NewTimerEachTime => &[Problem::FiredAfterCancel],
             Mutant::DeleteTimerFirst => &[Problem::TimerLost],
             Mutant::UncheckedDrop | Mutant::NoMark => &[Problem::TimerLost],
+            Mutant::CancelsNewer => &[Problem::TimerLost],
             Mutant::BlindRepeat | Mutant::ReplacesNewer => &[Problem::AppliedAfterCancel],
             Mutant::FiredRowWaits => &[Problem::AppliedTwice],
             Mutant::NoReceipts => &[Problem::RepeatedAfterRestore],

@@ -113,8 +113,8 @@ impl Effects {
 
     /// Sets a timer that you can move and cancel, as [`Transaction::schedule`](crate::outbox::Transaction::schedule) does.
     ///
-    /// A timer continues only its own series. If the handler or its `.then` sets the timer of its own event again, and that timer
-    /// has been cancelled or replaced since it fired, the other effects commit without it.
+    /// A timer's handler never changes a newer timer. If the handler or its `.then` sets or cancels the timer of its own event, and
+    /// another commit has set or cancelled that timer since it fired, the other effects commit without that change.
     pub fn schedule(mut self, name: impl Into<String>, due: impl Into<Due>, event: impl Into<Emit>) -> Self {
         self.outgoing.schedule(name.into(), due.into(), event.into());
         self
@@ -123,6 +123,7 @@ impl Effects {
     /// Cancels the timer `name` for the event `E` of an aggregate, if there is one.
     ///
     /// That also drops an event which the timer has already fired, unless a consumer has committed effects or stored a call for it.
+    /// Like [`schedule`](Self::schedule), a timer's own handler leaves a newer timer of that name alone.
     pub fn cancel<E: Event>(mut self, aggregate_id: impl Display, name: impl Into<String>) -> Self {
         self.outgoing.cancel::<E>(aggregate_id, name.into());
         self

@@ -5,7 +5,7 @@
 //! | It finds | The event is | Its commit |
 //! |---|---|---|
 //! | the event's id in the row | open | *claims* it if it has effects: checks that the row still has the id, and puts the mark |
-//! | otherwise the mark, or its own stored call | claimed | is like any other, but sets the timer again only if its row still has the id |
+//! | otherwise the mark, or its own stored call | claimed | is like any other, but sets or cancels the timer only if its row still has the id |
 //! | neither | cancelled | has only the inbox row, and checks that the id, the mark and the call are missing |
 //!
 //! The first claim and a cancel both need the row, so DynamoDB orders them. After a claim, every consumer finds the mark. After a
@@ -59,24 +59,25 @@ pub(super) enum Series {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OwnChange {
     None,
-    Schedule,
-    Cancel,
-    /// It would set the timer again, although that has been cancelled or replaced.
-    LeftOut,
+    Changed,
+    /// It would set or cancel the timer, although another commit has done that since the timer fired.
+    LeftOut {
+        is_schedule: bool,
+    },
 }
 
 impl Claim {
-    /// Returns what `outgoing` does with this timer, and removes a scheduling that would undo a cancel or replace a newer timer.
+    /// Returns what `outgoing` does with this timer, and removes a change that would undo a cancel or change a newer timer.
     pub(super) fn own_change(&self, outgoing: &mut Outgoing) -> OwnChange {
         let key = self.timer.row_key();
-        match outgoing.timers.iter().find(|change| change.key.item() == key) {
-            None => OwnChange::None,
-            Some(change) if change.scheduled.is_none() => OwnChange::Cancel,
-            Some(_) if matches!(self.standing, Standing::Claimed(Series::Cancelled | Series::Replaced)) => {
-                outgoing.timers.retain(|change| change.key.item() != key);
-                OwnChange::LeftOut
+        let Some(at) = outgoing.timers.iter().position(|change| change.key.item() == key) else {
+            return OwnChange::None;
+        };
+        match self.standing {
+            Standing::Claimed(Series::Cancelled | Series::Replaced) => {
+                OwnChange::LeftOut { is_schedule: outgoing.timers.remove(at).scheduled.is_some() }
             }
-            Some(_) => OwnChange::Schedule,
+            Standing::Open | Standing::Claimed(Series::Continues) | Standing::Cancelled => OwnChange::Changed,
         }
     }
 
@@ -84,9 +85,9 @@ impl Claim {
     pub(crate) fn protect(&self, actions: &mut Vec<TransactWriteItem>, change: OwnChange) -> Result<(), Verdict> {
         let condition = match (self.standing, change) {
             (Standing::Open, OwnChange::None) if !self.can_drop => return Ok(()),
-            (Standing::Open, _) | (_, OwnChange::Schedule) => self.timer.row_has_id(),
-            (_, OwnChange::LeftOut) => self.timer.row_lacks_id(),
-            (_, OwnChange::None | OwnChange::Cancel) => return Ok(()),
+            (Standing::Open, _) | (_, OwnChange::Changed) => self.timer.row_has_id(),
+            (_, OwnChange::LeftOut { .. }) => self.timer.row_lacks_id(),
+            (_, OwnChange::None) => return Ok(()),
         };
 
         // DynamoDB allows one action for each item, so a change of the row has the condition itself.

@@ -14,6 +14,7 @@ use crate::engine::planner::{INBOX_ROW, NotCommitted, PendingCommit};
 use crate::event::{Cause, Emit};
 use crate::inbox::{InboxKey, Receipt};
 use crate::outbox::{Added, Head, NotAdded, continue_chain};
+use crate::support::mistakes::Mistake;
 use crate::support::sync::lock;
 
 /// How many consumers in a row can emit an event because of another one. More are an endless loop, such as that of two
@@ -23,8 +24,28 @@ const MAX_HOPS: u64 = 100;
 /// What needs attention when a transaction is sent, and after its commit.
 pub(super) struct OutboxRows {
     added: Added,
-    /// Whether it leaves out a `schedule` of the event's own timer, because another commit has set that.
-    leaves_newer_timer: bool,
+    newer_timer: Option<NewerTimer>,
+}
+
+/// A commit leaves out its change of the event's own timer, because another commit has set that timer.
+enum NewerTimer {
+    Stays,
+    /// A `.then` writes an item and would set the next tick. The newer tick may no longer be due after that write.
+    MayEndSeries,
+}
+
+impl NewerTimer {
+    fn report(self) {
+        match self {
+            Self::Stays => {
+                tracing::warn!("the handler's change of its own timer was left out, because another commit has set that timer");
+            }
+            Self::MayEndSeries => Mistake::TimerLeftOut.report(
+                "a .then(…) has written an item, but its schedule was left out, because another commit has set that timer during \
+                 the call. If the newer timer is no longer due after that write, the series has ended",
+            ),
+        }
+    }
 }
 
 impl Committer {
@@ -44,29 +65,33 @@ impl Committer {
         let claim = delivery.claim().filter(|_| fingerprint.is_some() || !outgoing.is_empty());
         let claim = claim.map(|claim| (claim.own_change(&mut outgoing), claim));
         let mut puts = Vec::new();
-        let mut rows =
-            OutboxRows { added: self.add_outgoing(outgoing, &mut puts, delivery)?, leaves_newer_timer: false };
-        if let Some((change, claim)) = claim {
-            claim.protect(&mut puts, change)?;
-            rows.leaves_newer_timer =
-                change == OwnChange::LeftOut && claim.standing == Standing::Claimed(Series::Replaced);
+        let added = self.add_outgoing(outgoing, &mut puts, delivery)?;
+        if let Some((change, claim)) = &claim {
+            claim.protect(&mut puts, *change)?;
         }
 
         let mut actions = writes().map_err(Verdict::Permanent)?;
+        let newer_timer = claim.and_then(|(change, claim)| {
+            let OwnChange::LeftOut { is_schedule } = change else { return None };
+            let is_then = delivery.notes.call.get().is_some();
+            let may_end = is_schedule && is_then && actions.iter().any(|action| action.condition_check.is_none());
+            let newer = if may_end { NewerTimer::MayEndSeries } else { NewerTimer::Stays };
+            (claim.standing == Standing::Claimed(Series::Replaced)).then_some(newer)
+        });
         if let Some(row) = row {
             actions.insert(INBOX_ROW, row);
         }
         actions.extend(puts);
         actions.extend(end_call.cloned());
         check_size(&actions).map_err(Verdict::Permanent)?;
-        Ok((actions, rows))
+        Ok((actions, OutboxRows { added, newer_timer }))
     }
 
     /// Commits a transaction that adds `rows` to the outbox. `explain` says what its failure means.
     pub(super) async fn transact(
         &self,
         mut commit: Box<PendingCommit>,
-        OutboxRows { added: Added { rows, countdowns }, leaves_newer_timer }: OutboxRows,
+        OutboxRows { added: Added { rows, countdowns }, newer_timer }: OutboxRows,
         delivery: &Delivery<'_>,
         explain: impl FnOnce(&WriteError) -> Attempt,
     ) -> Attempt {
@@ -99,11 +124,7 @@ impl Committer {
 
         crate::support::fault::point("consumer-after-commit");
         lock(delivery.emitted).extend(rows);
-        if leaves_newer_timer {
-            tracing::warn!(
-                "the handler's schedule of its own timer was left out, because another commit has set that timer"
-            );
-        }
+        newer_timer.into_iter().for_each(NewerTimer::report);
         if !countdowns.is_empty() {
             Box::pin(countdowns.postpone_if_late(&self.database, delivery.deadline)).await;
         }

@@ -95,7 +95,9 @@ fn lateness(actions: &[TransactWriteItem]) -> Vec<u64> {
 async fn send_commands(world: Arc<World>, timer: String) {
     for series in 1..=COMMANDS {
         pause(0..3_000).await;
-        let command = fastrand::choice([Command::Set, Command::SetDue, Command::Cancel, Command::EmitAt]).unwrap();
+        let command =
+            fastrand::choice([Command::Set, Command::SetDue, Command::SetLast, Command::Cancel, Command::EmitAt])
+                .unwrap();
         let tick = Tick { timer: timer.clone(), number: series * SERIES };
         let route = story::route(functions::with_true_clock(&world), command, tick);
         run(&world, Target::Consumer(FUNCTION), TIMEOUT, route).await;

@@ -1,6 +1,6 @@
 //! Two consumers of a timer, a route that moves and cancels it, and the rule that they must keep. The exploration has this file too.
 //!
-//! The consumer `renews` sets the timer again, and `counts` only has an effect. Every commit also writes to [`LOG`]. The rule
+//! The consumer `renews` sets the timer again or cancels it, and `counts` only has an effect. Every commit also writes to [`LOG`]. The rule
 //! learns from these writes, in the order of their commits, which ticks must take effect.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +30,8 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) const SERIES: u32 = 100;
 /// How many ticks follow the one that a route has set.
 const RENEWALS: u32 = 2;
+/// The place in its series of a tick whose handler cancels the timer.
+const LAST: u32 = 50;
 const NAME: &str = "tick";
 const MARK: &str = "#claim#";
 
@@ -46,6 +48,8 @@ pub(crate) enum Command {
     Set,
     /// The timer fires with the commit.
     SetDue,
+    /// The tick's handler cancels the timer, as after a last instalment.
+    SetLast,
     Cancel,
     /// It adds a tick without a name, which changes no other timer.
     EmitAt,
@@ -81,6 +85,8 @@ pub(crate) enum Flaw {
     BlindRepeat,
     /// A handler sets its timer again even if another commit has set it.
     ReplacesNewer,
+    /// A handler cancels its timer even if another commit has set it.
+    CancelsNewer,
     /// A fired row keeps the attributes by which a run recognises a waiting one.
     FiredRowWaits,
 }
@@ -92,6 +98,10 @@ impl Tick {
 
     fn next(&self) -> Option<Self> {
         (self.number % SERIES < RENEWALS).then(|| Self { number: self.number + 1, ..self.clone() })
+    }
+
+    fn cancels(&self) -> bool {
+        self.number % SERIES == LAST
     }
 
     /// Every second renewal is due at once, as that of a timer which catches up.
@@ -113,12 +123,18 @@ impl Tick {
 
     fn renew(&self) -> Effects {
         let effects = Effects::new().update(self.log("renews"));
+        if self.cancels() {
+            return effects.cancel::<Self>(&self.timer, NAME);
+        }
         self.next().into_iter().fold(effects, |effects, next| effects.schedule(NAME, next.delay(), next))
     }
 
     fn renew_with_change(&self) -> Change {
         let change = Change::once(LOG, changed_item(&self.timer)).set("who", text("renews"));
         let change = change.set("tick", text(self.json())).add("n", number(1));
+        if self.cancels() {
+            return change.cancel::<Self>(&self.timer, NAME);
+        }
         self.next().into_iter().fold(change, |change, next| change.schedule(NAME, next.delay(), next))
     }
 }
@@ -137,6 +153,10 @@ pub(crate) async fn route(database: Database, command: Command, tick: Tick) {
     let transaction = match command {
         Command::Set => Transaction::new().update(tick.log("sets")).schedule(NAME, PERIOD, tick),
         Command::SetDue => Transaction::new().update(tick.log("sets")).schedule(NAME, Duration::ZERO, tick),
+        Command::SetLast => {
+            let last = Tick { number: tick.number + LAST, ..tick };
+            Transaction::new().update(last.log("sets")).schedule(NAME, PERIOD, last)
+        }
         Command::Cancel => Transaction::new().update(tick.log("cancels")).cancel::<Tick>(&tick.timer, NAME),
         Command::EmitAt => {
             let last = Tick { number: tick.number + RENEWALS, ..tick };
@@ -249,7 +269,10 @@ impl Model {
             "emits" => _ = self.scheduled.insert(tick),
             _ => {
                 self.takes_effect.entry(tick.clone()).or_insert(true);
-                if who == "renews" && self.current.get(&tick.timer) == Some(&tick) && tick.next().is_some() {
+                if who == "renews"
+                    && self.current.get(&tick.timer) == Some(&tick)
+                    && (tick.next().is_some() || tick.cancels())
+                {
                     self.replace(&tick.timer, tick.next());
                 }
                 self.effects.push((who.to_owned(), tick));
@@ -284,9 +307,13 @@ impl Flaw {
                 put.condition_expression.iter_mut().for_each(|condition| match self {
                     Self::BlindRepeat => condition.push_str(" OR attribute_not_exists(pk)"),
                     Self::ReplacesNewer => condition.push_str(" OR attribute_exists(pk)"),
-                    Self::UncheckedDrop | Self::NoMark | Self::FiredRowWaits => {}
+                    Self::UncheckedDrop | Self::NoMark | Self::CancelsNewer | Self::FiredRowWaits => {}
                 });
             }
+        }
+        let deletes = actions.iter_mut().filter_map(|action| action.delete.as_mut());
+        for delete in deletes.filter(|delete| self == Self::CancelsNewer && !has_mark && delete.table_name == TIMERS) {
+            (delete.condition_expression, delete.expression_attribute_values) = (None, None);
         }
         let updates = actions.iter_mut().filter_map(|action| action.update.as_mut());
         for update in updates.filter(|update| self == Self::FiredRowWaits && update.table_name == TIMERS) {

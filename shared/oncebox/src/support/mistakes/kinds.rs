@@ -1,5 +1,5 @@
 //! The mistakes that a function reports: code that runs without an error, and is probably wrong. One that would do harm
-//! [stops](super::stop) its run, and any other is a warning.
+//! [stops](super::stop) its run, and any other is a warning. An alarm reports harm that no stop could prevent.
 //!
 //! A name is permanent, because users allow a mistake by it. Each has a row in `docs/troubleshooting.md`.
 
@@ -41,6 +41,8 @@ macro_rules! mistakes {
 pub(super) enum Severity {
     /// Nothing is written or sent, and the alarm fires.
     Stop,
+    /// The run goes on, because a stop would not help, but the alarm fires.
+    Alarm,
     /// It does no harm, or a stop would prevent none. It is logged and fails a strict test, but raises no alarm.
     Warning,
 }
@@ -99,6 +101,9 @@ mistakes! {
     // Events and timers.
     TimerReplaced = "timer-replaced", Stop,
         "Give each timer of an entity a name of its own.";
+    TimerLeftOut = "timer-left-out", Alarm,
+        "Check that the entity still has a timer that is due. Let the tick's handler set the next tick and emit the work, as \
+         docs/how-to/timers.md#repeat-a-timer shows.";
     AttributeDropped = "attribute-dropped", Stop,
         "Give the emitted event fewer message attributes of its own.";
 

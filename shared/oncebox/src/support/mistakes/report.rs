@@ -129,13 +129,14 @@ impl Reporter {
         (self.allowed.load(Ordering::Relaxed) | allowed_by_log) & mistake.bit() != 0
     }
 
-    /// Logs a report, and counts it for the alarm if it `has_stopped` a run.
+    /// Logs a report, and counts it for the alarm if it `has_stopped` a run or is an alarm.
     pub(super) fn publish(&self, mistake: Mistake, message: &str, has_stopped: bool) {
         let name = mistake.name();
         if let Some(log) = &self.log {
             log.add(name, message, has_stopped);
         }
-        let is_logged = lock(&self.state).add(mistake, message, has_stopped);
+        let is_counted = has_stopped || mistake.severity() == Severity::Alarm;
+        let is_logged = lock(&self.state).add(mistake, message, is_counted);
         self.has_uncounted.store(true, Ordering::Relaxed);
         if !is_logged {
             return;
@@ -168,10 +169,10 @@ pub(crate) fn count_for_alarm(name: &'static str, count: usize, now: Timestamp) 
 }
 
 impl ReporterState {
-    /// Counts a report that `has_stopped` a run, and returns whether to log it.
-    fn add(&mut self, mistake: Mistake, message: &str, has_stopped: bool) -> bool {
+    /// Counts a report that `is_counted` for the alarm, and returns whether to log it.
+    fn add(&mut self, mistake: Mistake, message: &str, is_counted: bool) -> bool {
         match self.uncounted.iter_mut().find(|(kind, _)| *kind == mistake) {
-            _ if !has_stopped => {}
+            _ if !is_counted => {}
             Some((_, count)) => *count += 1,
             None => self.uncounted.push((mistake, 1)),
         }

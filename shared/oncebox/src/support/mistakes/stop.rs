@@ -45,7 +45,7 @@ impl Mistake {
         let Some(report) = self.unless_allowed(&what) else { return };
         match self.severity() {
             Severity::Stop => report.keep(),
-            Severity::Warning => report.warn(),
+            Severity::Alarm | Severity::Warning => report.warn(),
         }
     }
 
