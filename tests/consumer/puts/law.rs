@@ -1,5 +1,5 @@
 //! For an item of any writer, a put changes what the code has changed, and no other stored value. It then reads back as a
-//! replacement would.
+//! replacement would. Unless that mistake is allowed, it is stopped if it changes a nested struct that has unknown fields.
 //!
 //! A seed draws a tree of [`Node`]s, the stored form of each field, and up to two changes. Each change is applied to the value in
 //! Rust, and by hand to a copy of the stored item. `CASES=100000` draws more cases.
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use self::Writer::{Foreign, Newer, Older, Same};
 use super::converted::{Numbered, Renamed, Tagged, Wallet};
-use super::{ERASES, attribute, given, items};
+use super::{ERASES, INHERITS, attribute, given, items};
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, remote = "Self")]
@@ -539,6 +539,16 @@ fn sort(value: &mut AttributeValue, is_hashed: bool) {
     }
 }
 
+/// Returns whether a struct inside an item has changed, and has a stored field that its type lacks. Lists have a stop of their own.
+fn inherits(before: &Item, after: &Item) -> bool {
+    before.iter().any(|(name, before)| match (before, after.get(name)) {
+        (M(before), Some(M(after))) if before != after => {
+            UNKNOWN.iter().any(|name| before.contains_key(*name)) || inherits(before, after)
+        }
+        _ => false,
+    })
+}
+
 /// Returns whether the put was stopped, or how it has broken the law.
 fn run(seed: u64) -> Result<bool, String> {
     let mut random = Rng::with_seed(seed);
@@ -553,8 +563,19 @@ fn run(seed: u64) -> Result<bool, String> {
         changes.iter().for_each(|change| apply(&mut node, change));
         Ok::<_, Error>((Transaction::new().apply(items().put(&node)), ()))
     };
-    let scenario = given(&before).producer(|kit| kit.outbox()).when_called(async |outbox| outbox.run(decide).await);
-    let (mut found, mistakes) = (scenario.kit().memory().item("items", ["a"]).unwrap(), scenario.kit().mistakes());
+    let put = |allowed| {
+        let producer = given(&before).setting("ALLOW_MISTAKES", allowed).producer(|kit| kit.outbox());
+        let scenario = producer.when_called(async |outbox| outbox.run(decide).await);
+        (scenario.kit().memory().item("items", ["a"]).unwrap(), scenario.kit().mistakes())
+    };
+    let (mut found, mistakes) = put(INHERITS);
+    if mistakes.is_empty() {
+        let (item, stops) = put("");
+        let must_stop = inherits(&before, &expected);
+        if stops != Vec::from_iter(must_stop.then_some(INHERITS)) || must_stop && reading(&before) != reading(&item) {
+            return Err(format!("seed {seed}, {writer:?}, {changes:?} has the stops {stops:?} by default: {before:?}"));
+        }
+    }
     let is_stopped = may_stop && mistakes == [ERASES];
     if is_stopped {
         expected = before.clone();

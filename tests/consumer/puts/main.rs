@@ -3,6 +3,7 @@
 mod converted;
 mod foreign;
 mod growth;
+mod inherited;
 mod keys;
 mod law;
 mod rest;
@@ -22,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 const ERASES: &str = "put-erases-attribute";
+const INHERITS: &str = "put-inherits-field";
 const UNGUARDED: &str = "unguarded-put";
 
 #[derive(Serialize, Deserialize)]
@@ -102,6 +104,15 @@ fn consumer<T: DeserializeOwned + 'static>(given: Given, table: Table, write: fn
 
 /// Reads an item and writes it. Returns the new item or the mistake that stops it, which a consumer and a producer agree on.
 fn run<T: DeserializeOwned + 'static>(before: &Item, write: fn(T) -> Write) -> Result<Item, &'static str> {
+    run_allowing("", before, write)
+}
+
+fn run_allowing<T: DeserializeOwned + 'static>(
+    allowed: &str,
+    before: &Item,
+    write: fn(T) -> Write,
+) -> Result<Item, &'static str> {
+    let given = |before| given(before).setting("ALLOW_MISTAKES", allowed);
     let result = |kit: &Kit| {
         let after = kit.memory().item("items", ["a"]).unwrap();
         let [mistake] = kit.mistakes()[..] else { return Ok(after) };
@@ -126,17 +137,6 @@ fn writes(scenario: &Scenario<Consumer>) -> Vec<TransactWriteItem> {
     let calls = scenario.kit().store().calls().into_iter().filter(|call| call.operation == Operation::Transact);
     let is_inbox_row = |action: &TransactWriteItem| action.put.as_ref().is_some_and(|put| put.table_name == "inbox");
     calls.flat_map(|call| call.actions).filter(|action| !is_inbox_row(action)).collect()
-}
-
-#[test]
-fn the_attributes_that_the_struct_lacks_stay_even_if_they_are_added_after_the_read() {
-    let before = stored(json!({"id": "a", "n": 0, "email": "x"}));
-    assert_eq!(run(&before, count), counted(&before));
-
-    consumer(given(&stored(json!({"id": "a", "n": 0}))), items(), count)
-        .before_commit(|memory| memory.put_value("items", json!({"id": "a", "n": 0, "email": "x"})))
-        .when(step())
-        .then_has("items", "a", json!({"n": 1, "email": "x"}));
 }
 
 #[test]
@@ -361,13 +361,9 @@ fn moved() -> Address {
 }
 
 #[test]
-fn a_set_that_would_erase_a_nested_field_is_stopped_and_a_put_keeps_it() {
+fn a_set_that_would_erase_a_nested_field_is_stopped() {
     let before = nested(json!({"city": "A", "zip": "1"}));
     assert_eq!(run(&before, |_: With<Address>| items().item("a").set("field", moved())), Err(ERASES));
-    assert_eq!(
-        run(&before, |row: With<Address>| items().put(With { field: moved(), ..row })),
-        Ok(nested(json!({"city": "B", "zip": "1"})))
-    );
 
     #[derive(Serialize, Deserialize)]
     #[serde(tag = "kind")]

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{With, given, items, nested, run, stored};
+use super::{ERASES, With, given, items, nested, run, stored};
 
 #[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize)]
 struct Part {
@@ -112,17 +112,23 @@ fn a_patch_of_the_name_keeps_the_address() {
     assert_eq!(run(&customer("Ann"), rename), Ok(customer("Bo")));
 }
 
+macro_rules! assert_blocked {
+    (|$order:ident| $change:expr) => {
+        let put = |mut row: With<Order>| {
+            let $order = &mut row.field;
+            $change;
+            items().put(row)
+        };
+        assert_eq!(run(&order(json!({})), put), Err(ERASES));
+    };
+}
+
 #[test]
-fn after_json_only_a_changed_struct_loses_the_fields() {
+fn after_json_an_unchanged_struct_keeps_the_fields_and_a_new_one_has_none() {
     assert_changes!(|order| *order = patched(order, |_| {}), {});
-    assert_changes!(|order| *order = patched(order, |json| json["billing"]["name"] = json!("x")), {"billing": {"name": "x"}});
     assert_changes!(
         |order| *order = patched(order, |json| json["lines"].as_array_mut().unwrap().reverse()),
         {"lines": [part("b", 2), part("a", 1)]}
-    );
-    assert_changes!(
-        |order| *order = patched(order, |json| json["lines"][0]["name"] = json!("x")),
-        {"lines": [{"name": "x"}, part("b", 2)]}
     );
     assert_changes!(
         |order| *order = patched(order, |json| json["lines"].as_array_mut().unwrap().push(json!({"name": "a"}))),
@@ -132,17 +138,59 @@ fn after_json_only_a_changed_struct_loses_the_fields() {
         |order| *order = patched(order, |json| drop(json["lines"].as_array_mut().unwrap().remove(0))),
         {"lines": [part("b", 2)]}
     );
-    assert_changes!(|order| order.lines[0] = patched(&order.lines[0], |_| {}), {"lines": [{"name": "a"}, part("b", 2)]});
+    assert_changes!(
+        |order| order.lines.push(patched(&order.lines[0], |_| {})),
+        {"lines": [part("a", 1), part("b", 2), {"name": "a"}]}
+    );
     assert_changes!(|order| order.saved.push(patched(&order.billing, |_| {})), {"saved": [{"name": "c"}]});
     assert_changes!(|order| order.shipping = patched(&order.billing, |_| {}), {"shipping": {"name": "c"}});
+}
+
+#[test]
+fn an_edit_or_a_move_that_has_lost_the_fields_in_json_is_blocked() {
+    assert_blocked!(|order| *order = patched(order, |json| json["billing"]["name"] = json!("x")));
+    assert_blocked!(|order| order.billing = patched(&order.billing, |json| json["name"] = json!("x")));
+    assert_blocked!(|order| *order = patched(order, |json| json["lines"][0]["name"] = json!("x")));
+    assert_blocked!(|order| order.lines[0] = patched(&order.lines[0], |_| {}));
+    assert_blocked!(
+        |order| *order = patched(order, |json| json["saved"] = json!([json["lines"].as_array_mut().unwrap().pop()]))
+    );
+
+    let set = |row: With<Part>| items().item("a").set("field", patched(&row.field, |json| json["name"] = json!("x")));
+    assert_eq!(run(&nested(part("a", 1)), set), Err(ERASES));
+    assert_eq!(run(&nested(json!({"name": "a"})), set), Ok(nested(json!({"name": "x"}))));
+}
+
+#[test]
+fn both_remedies_of_such_an_edit_work() {
+    fn renamed(part: &Part) -> Part {
+        patched(part, |json| json["name"] = json!("x"))
+    }
+    assert_changes!(|order| order.billing = Part { rest: order.billing.rest.clone(), ..renamed(&order.billing) }, {"billing": part("x", 3)});
+    assert_changes!(|order| order.billing = Part { rest: Rest::default(), ..renamed(&order.billing) }, {"billing": {"name": "x"}});
+    assert_changes!(
+        |order| order.lines[0] = Part { rest: order.lines[0].rest.clone(), ..renamed(&order.lines[0]) },
+        {"lines": [part("x", 1), part("b", 2)]}
+    );
+}
+
+#[test]
+fn a_struct_that_was_parsed_before_the_stored_one_became_json_replaces_it() {
+    assert_changes!(
+        |order| {
+            let body: Part = serde_json::from_str(r#"{"name": "x"}"#).unwrap();
+            drop(json!([&order.billing, &body]));
+            order.billing = body;
+        },
+        {"billing": {"name": "x"}}
+    );
 }
 
 #[test]
 fn after_json_a_member_never_gets_the_fields_of_an_equal_one_that_is_gone() {
     let remove_first =
         |row: With<Vec<Part>>| items().put(patched(&row, |json| drop(json["field"].as_array_mut().unwrap().remove(0))));
-    let before = nested(json!([part("a", 1), part("a", 2), part("b", 3)]));
-    assert_eq!(run(&before, remove_first), Ok(nested(json!([{"name": "a"}, part("b", 3)]))));
+    assert_eq!(run(&nested(json!([part("a", 1), part("a", 2), part("b", 3)])), remove_first), Err(ERASES));
 }
 
 #[test]
@@ -170,8 +218,11 @@ fn an_unchanged_struct_keeps_its_stored_form_inside_a_changed_one() {
     let unchanged = |row: With<Parcel>| items().put(patched(&row, |_| {}));
     assert_eq!(run(&nested(parcel.clone()), unchanged), Ok(nested(parcel.clone())));
 
-    let rename =
-        |row: With<Parcel>| items().put(patched(&row, |json| json["field"]["parts"]["y"]["name"] = json!("z")));
+    let rename = |row: With<Parcel>| {
+        let mut row = patched(&row, |json| json["field"]["parts"]["y"]["name"] = json!("z"));
+        (row.field.rest, row.field.parts.get_mut("y").unwrap().rest) = Default::default();
+        items().put(row)
+    };
     let renamed = json!({"at": parcel["at"], "parts": {"x": part("a", 1), "y": {"name": "z"}}});
     assert_eq!(run(&nested(parcel), rename), Ok(nested(renamed)));
 }
@@ -229,9 +280,10 @@ fn neither_a_response_nor_an_event_shows_the_fields_and_no_request_sets_them() {
     async fn ship_to(commit: Commit, Json(address): Json<Part>) -> axum::response::Response {
         let ship = async |reads: Reads| {
             let mut row: With<Order> = reads.get_item(&items(), "a").await?.unwrap();
+            let transaction = Transaction::new().emit(Changed { id: "a".into(), order: row.field.clone() });
             row.field.shipping = address;
             let event = Changed { id: "a".into(), order: row.field.clone() };
-            Ok((Transaction::new().apply(items().put(&row)).emit(event), Json(row.field)))
+            Ok((transaction.emit(event).apply(items().put(&row)), Json(row.field)))
         };
         commit.run(ship).await
     }

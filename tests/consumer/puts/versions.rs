@@ -16,6 +16,8 @@ struct Cart<L> {
 #[derive(Serialize, Deserialize)]
 struct LineV1 {
     quantity: u32,
+    #[serde(flatten)]
+    rest: Rest,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -12,5 +12,6 @@ mod list_ranges;
 mod missing_items;
 mod own_data;
 mod parents;
+mod puts;
 mod stored_values;
 mod typed_writes;

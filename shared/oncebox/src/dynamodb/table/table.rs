@@ -140,7 +140,7 @@ impl Table {
     /// Saves an item that the code has read into the same type, also if it was missing then. Any other put is blocked as
     /// `unguarded-put`, except for one with [`if_absent`](Write::if_absent), which is an [`insert`](Self::insert).
     ///
-    /// **Only what the code has changed is written**, at any depth. Fields that the type lacks stay, and unchanged values keep their
+    /// **Only what the code has changed is written**, at any depth. Attributes that the type lacks stay, and unchanged values keep their
     /// stored form. A changed set, byte string, boolean or decimal number keeps its stored kind where it can. The item then reads back
     /// as what was put, also if the type converts old rows. The function needs `dynamodb:UpdateItem`, and `dynamodb:PutItem` for an item
     /// that was missing.
@@ -148,8 +148,9 @@ impl Table {
     /// A change counts if serialising shows it. So a change of a field that the type skips or masks is not written. A missing field
     /// gets its default, unless that is `None`.
     ///
-    /// The put is blocked if it changes a member of a list that has a stored field which the type lacks or hides, because that can be an
-    /// edit or a replacement. A [`Rest`](super::Rest) in the member's struct keeps the fields that it lacks.
+    /// The put is blocked if it changes a nested struct that has a stored field which the type lacks, because that can be an edit or a
+    /// replacement. With a [`Rest`](super::Rest) in that struct, an edit keeps such fields, and a new value has none. A field that the
+    /// type skips counts as lacking, and in a member of a list, so does one that it masks.
     ///
     /// A key attribute that the type computes from unchanged fields is not written either. An unchanged field that is
     /// stored under a serde alias keeps that name, and an unknown enum variant that is read as `#[serde(other)]` keeps its

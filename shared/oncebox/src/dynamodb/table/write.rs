@@ -8,6 +8,7 @@ use super::condition::ordering::Ordering;
 use super::row::RowType;
 use super::value::attribute::{IntoAttribute, amount};
 use super::value::outline::Outline;
+use super::value::rest;
 use crate::dynamodb::store::Item;
 use crate::dynamodb::store::item_id::Address;
 use crate::dynamodb::store::schema::Schema;
@@ -71,7 +72,7 @@ pub(super) enum Origin {
 pub(super) enum Given {
     /// As an `AttributeValue` or a plain string, so its author has chosen the kind.
     WithKind,
-    /// As a `serde_json::Value`, in which no `Rest` has survived.
+    /// As a `serde_json::Value`, or as a struct that has passed through JSON, in which no `Rest` has survived.
     AsJson,
 }
 
@@ -128,15 +129,16 @@ impl Write {
     /// `name` is the stored name, and not a path such as `address.city`. For a nested change, change the struct, and
     /// [`put`](super::Table::put) it.
     pub fn set<M>(mut self, name: &str, value: impl IntoAttribute<M>) -> Self {
+        let (outline, is_json) = (value.outline(), std::any::type_name_of_val(&value).contains("serde_json::"));
+        let (value, marked) = rest::with_marks(|| value.into_attribute());
         if let Origin::Edits(given) = &mut self.origin {
-            let outline = value.outline();
             if outline == Outline::Attribute || outline.is_string() {
                 given.push((name.to_owned(), Given::WithKind));
-            } else if std::any::type_name_of_val(&value).contains("serde_json::") {
+            } else if is_json || marked.is_some_and(|marked| marked.has_passed_through_json()) {
                 given.push((name.to_owned(), Given::AsJson));
             }
         }
-        self.edit(name, value.into_attribute().map(Edit::Set))
+        self.edit(name, value.map(Edit::Set))
     }
 
     /// Adds to a number, which counts as 0 if it is missing. The amount is an integer, a float or a decimal type.

@@ -79,6 +79,9 @@ mistakes! {
          or choose the kind with set and an AttributeValue.";
     PutErasesAttribute = "put-erases-attribute", Stop,
         "To erase what the type lacks on purpose, as for a tombstone, use table.replace(…).";
+    PutInheritsField = "put-inherits-field", Stop,
+        "Give that struct a last field #[serde(flatten)] rest: Rest, which an edit keeps and a new value lacks. If the struct skips \
+         the field when it is serialised, store it plainly, and use another struct for responses.";
     KeyRespelled = "key-respelled", Stop,
         "Keep the key as a String, and write it as it was read. To move the row, delete its old key in the same commit.";
     PathTakenAsName = "path-taken-as-name", Stop,

@@ -15,9 +15,9 @@ use crate::dynamodb::store::Item;
 use crate::dynamodb::store::item_id::{Address, is_equal, is_same_item};
 use crate::dynamodb::store::limits::value_bytes;
 use crate::dynamodb::table::row::RowType;
-use crate::dynamodb::table::value::rest;
+use crate::dynamodb::table::value::rest::{self, Marked};
 use crate::dynamodb::table::write::Edit;
-use crate::support::mistakes::Mistake;
+use crate::support::mistakes::{Mistake, Stop};
 use crate::telemetry::redacted_name;
 
 /// More changes would not fit into an update expression. Their guard does not fit either, which stops the put.
@@ -42,7 +42,8 @@ pub(in crate::dynamodb::table) fn changes(
     let stored = &*sighting.own_item()?;
     let reread = || (row.reread)(stored);
     let (read, marked) = if row.with_json.is_some() { rest::with_marks(reread) } else { (reread(), None) };
-    let completed = row.with_json.as_deref().zip(marked.as_ref()).map(|(new, read)| RoundTrip { new, read }.item(put));
+    let completed =
+        row.with_json.as_deref().zip(marked.as_ref()).map(|(new, read)| complete(address.table, put, new, read));
     let (read, put) = (read?, completed.as_ref().unwrap_or(put));
     // Most items have nothing that their type would write differently.
     let merged = (!is_same_item(&read, stored)).then(|| merge(address.table, stored, read, put, row.reread));
@@ -65,6 +66,20 @@ pub(in crate::dynamodb::table) fn changes(
     }
     edits.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
     (edits.len() <= MAX_CHANGES).then_some(edits)
+}
+
+/// Returns the item of a put that has structs from JSON, and reports the stored fields that JSON has cost them.
+fn complete(table: &str, put: &Item, new: &Marked, read: &Marked) -> Item {
+    let (item, erased) = RoundTrip::complete(put, new, read);
+    if let Some(field) = erased {
+        Mistake::PutErasesAttribute.report(format_args!(
+            "a put to {table} would erase the stored field {}, because the code has turned its struct into JSON and parsed it again, \
+             and JSON does not carry a Rest. To keep the field, copy rest from the value that was read. To drop it, assign \
+             Rest::default()",
+            redacted_name(&field)
+        ));
+    }
+    item
 }
 
 fn report_unread(address: Address<'_>, row: &RowType, seen: &Seen) {
@@ -95,12 +110,19 @@ fn merge(table: &str, stored: &Item, read: Item, put: &Item, reread: fn(&Item) -
             merged.item = repair(table, &read_back, merged.item);
         }
     }
-    let Merged { item, unclear } = merged;
+    let Merged { item, unclear, inherited } = merged;
     if let Some(field) = unclear {
         Mistake::PutErasesAttribute.report(format_args!(
             "a put to {table} edits, replaces or moves a value whose stored field {} its type lacks or hides, so that field could be \
              erased or given to another value. If the struct lacks the field, add #[serde(flatten)] rest: Rest to it. If it skips or \
              masks the field, store it plainly, and use another struct for responses",
+            redacted_name(&field)
+        ));
+    }
+    // Both mistakes have the same remedy, so one stop is enough.
+    if let Some(field) = inherited.filter(|_| Stop::current().is_none()) {
+        Mistake::PutInheritsField.report(format_args!(
+            "a put to {table} changes a nested struct whose stored field {} its type lacks, so a new value would inherit that field",
             redacted_name(&field)
         ));
     }

@@ -13,6 +13,7 @@ use aws_sdk_dynamodb::types::AttributeValue::{self, B, Bool, Bs, L, M, N, Ns, S,
 use super::members::{self, Origins, Probe, content, is_same_content, members_of, of_member};
 use super::moves::{Moves, Taken};
 use super::names::{StoredName, of_field};
+use super::reading::Reading;
 use super::unseen::{Found, Unseen};
 use crate::dynamodb::store::Item;
 use crate::dynamodb::store::item_id::is_equal;
@@ -24,12 +25,15 @@ pub(super) struct Merge {
     unseen: Unseen,
     moves: Moves,
     unclear: Option<String>,
+    inherited: Option<String>,
 }
 
 pub(super) struct Merged {
     pub(super) item: AttributeValue,
     /// A field that the type does not show, in a value that the code has edited, moved or replaced. The item may no longer have it.
     pub(super) unclear: Option<String>,
+    /// A stored field that a changed struct lacks and keeps. Nothing tells whether the code has edited or replaced that struct.
+    pub(super) inherited: Option<String>,
 }
 
 impl Merge {
@@ -45,14 +49,14 @@ impl Merge {
         probe: Probe<'_>,
     ) -> Merged {
         let (M(stored), M(read), M(new)) = (stored, read, new) else {
-            return Merged { item: new.clone(), unclear: None };
+            return Merged { item: new.clone(), unclear: None, inherited: None };
         };
         let mut item = self.fields(stored, read, new, probe);
         if self.moves.begin_second_pass() {
             self.unclear = None;
             item = self.fields(stored, read, new, probe);
         }
-        Merged { item: M(item), unclear: self.unclear }
+        Merged { item: M(item), unclear: self.unclear, inherited: self.inherited }
     }
 
     fn value(
@@ -68,8 +72,9 @@ impl Merge {
         if stored == read && !(stored.is_m() || stored.is_l()) {
             return self.new_value(new, probe);
         }
-        if let (M(stored), M(read), M(new)) = (stored, read, new) {
-            return M(self.fields(stored, read, new, probe));
+        if let (M(of_stored), M(of_read), M(of_new)) = (stored, read, new) {
+            self.inherited = self.inherited.take().or_else(|| self.inherited_field(stored, read, new, probe));
+            return M(self.fields(of_stored, of_read, of_new, probe));
         }
         let [Some(of_stored), Some(of_read), Some(of_new)] = [stored, read, new].map(members_of) else {
             self.take(stored, read, false, probe);
@@ -79,6 +84,25 @@ impl Merge {
         // Serde has no sets, so a type writes one as a list unless its field is marked.
         let kind = if new.is_l() && read.is_l() { stored } else { new };
         as_set(kind, &members).unwrap_or(L(members))
+    }
+
+    /// Returns a stored field that a struct lacks, if the code has changed that struct.
+    fn inherited_field(
+        &mut self,
+        stored: &AttributeValue,
+        read: &AttributeValue,
+        new: &AttributeValue,
+        probe: Probe<'_>,
+    ) -> Option<String> {
+        let (fields, known) = (stored.as_m().ok()?, read.as_m().ok()?);
+        let is_lacking = |name: &String| fields.contains_key(name) && !known.contains_key(name);
+        // A hashed set has another order each time that it is written, and a default can come from a clock. Neither is a change.
+        if !fields.keys().any(is_lacking) || is_same_content(Some(read), Some(new)) {
+            return None;
+        }
+        let field = self.unseen.find(stored, read, probe).into_iter().map(|found| found.name).find(is_lacking)?;
+        let reading = Reading::of(Some(read.clone()), probe(stored.clone()));
+        reading.is_none_or(|reading| !reading.allows(new)).then_some(field)
     }
 
     fn fields(&mut self, stored: &Item, read: &Item, new: &Item, probe: Probe<'_>) -> Item {

@@ -3,7 +3,8 @@
 //! Serde hands a flattened field its values through a buffer, in which a set becomes a list and a long number is rounded. The names in
 //! that buffer still point into the item, though. So a [`Rest`] notes only where its names are, and [`reading`] gives it the stored values
 //! after the parse. In the other direction, it serialises as a mark, which [`writing`] replaces with those values. Outside of these two
-//! functions, it reads and writes nothing. It then only remembers that it was parsed, which a put learns from [`with_marks`].
+//! functions, it reads and writes nothing. It then only remembers when it was parsed, and its run when it was serialised. A put learns
+//! both from [`with_marks`].
 
 use std::any::type_name;
 use std::cell::RefCell;
@@ -11,13 +12,16 @@ use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::fmt::{self, Formatter};
 use std::hash::{Hash, Hasher};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
 use aws_sdk_dynamodb::types::AttributeValue::{self, B, L, M};
 use serde::de::{Deserialize, Deserializer, Error, IgnoredAny, MapAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 
-use crate::dynamodb::store::Item;
+use crate::dynamodb::guard::Run;
+use crate::dynamodb::store::{Checksum, Item};
 
 /// The field that stands for a [`Rest`]. Its value is bytes, which no JSON of a client can become.
 const MARK: &str = "$oncebox::Rest";
@@ -40,16 +44,30 @@ tokio::task_local! {
 enum Source {
     Item(Fields),
     /// Any other format, which cannot have carried the fields.
-    Json,
+    Json(Moment),
+}
+
+/// Orders what code has serialised and parsed. A later one is greater.
+pub(in crate::dynamodb::table) type Moment = u64;
+
+fn now() -> Moment {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    NEXT.fetch_add(1, Relaxed)
 }
 
 /// The stored fields that a nested struct lacks, exactly as they are stored.
 ///
-/// Give it to a struct inside an item that another program, or another version of yours, writes too. The fields then follow the
-/// value when your code edits, moves or copies it, and a new value has none.
+/// Give it to every struct inside an item that your code changes, because another program or another version of yours can store more
+/// fields there. The fields then follow the value when your code edits, moves or copies it, and a new value has none. Without it, a put
+/// that changes such a struct is blocked.
 ///
-/// JSON does not carry them. But if you put a struct that was parsed from JSON, and its known fields are as they are stored in that
-/// place, it keeps the stored fields. In a list, that holds only if no member has changed. `Rest::default()` always drops them.
+/// JSON does not carry them. If you put a struct that was parsed from JSON, as in a PATCH:
+///
+/// * It keeps the stored fields if its known fields are as they are stored in that place. In a list, that needs every member to come
+///   from JSON. If one of several equal members is gone, all of them count as changed, because nothing tells which it was.
+/// * Otherwise, the put is blocked if the handler or closure has parsed the struct after it turned the stored value into JSON. Copy
+///   `rest` from the value that was read to keep the fields, or assign `Rest::default()` to drop them.
+/// * A struct that was parsed earlier, such as the body of a request, is a new value and has none.
 ///
 /// It is read only from items, and written only into items. So a request cannot set these fields, and no response, event or `Debug`
 /// shows them. They do not count in comparisons either.
@@ -59,7 +77,7 @@ enum Source {
 ///
 /// If you read a whole item into a struct with a flattened field, the commit is blocked as `unchecked-read`.
 ///
-/// If a `set` with a JSON value would erase stored unknown fields, the commit is blocked.
+/// If a `set` would erase stored unknown fields with a JSON value, or with a struct that has passed through JSON, the commit is blocked.
 ///
 /// # Examples
 /// ```
@@ -143,7 +161,7 @@ impl<'de> Visitor<'de> for Names {
         match READ.try_with(note) {
             // Like a map, it skips no field. So `set` can replace its struct without a stop.
             Err(_) if names.contains(&UNKNOWN_FIELD) => Err(A::Error::custom("the name of a field is NUL")),
-            source => Ok(Rest(source.unwrap_or(Some(Source::Json)))),
+            source => Ok(Rest(source.unwrap_or_else(|_| Some(Source::Json(now()))))),
         }
     }
 }
@@ -193,6 +211,12 @@ impl Serialize for Rest {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         // A field of an item can be stored as JSON. Serde wraps the serializer of a flattened field, but keeps the type of its errors.
         let is_item = type_name::<S::Error>() == type_name::<serde_dynamo::Error>();
+        if let Some(Source::Item(fields)) = &self.0
+            && !is_item
+            && let Some((run, fields)) = Run::current().zip(fields.get())
+        {
+            run.note_serialised(|| (Checksum::of_attributes(fields), now()));
+        }
         let mark = self.0.as_ref().filter(|_| is_item).and_then(|source| {
             let note = |written: &RefCell<Vec<Source>>| {
                 let mut written = written.borrow_mut();
@@ -218,7 +242,7 @@ pub(super) fn writing(serialise: &dyn Fn() -> Option<AttributeValue>) -> Option<
     let (mut value, written) =
         WRITTEN.sync_scope(RefCell::default(), || Some((serialise()?, WRITTEN.with(RefCell::take))))?;
     if !written.is_empty() {
-        _ = MARKED.try_with(|marked| marked.replace(Some(Marked { value: value.clone(), sources: written.clone() })));
+        _ = MARKED.try_with(|marked| marked.replace(Some(Marked::new(value.clone(), written.clone()))));
         replace_marks(&mut value, &written);
     }
     Some(value)
@@ -254,6 +278,8 @@ fn add_fields(own: &mut Item, source: &Source) {
 pub(in crate::dynamodb::table) struct Marked {
     pub(in crate::dynamodb::table) value: AttributeValue,
     sources: Vec<Source>,
+    /// When the run has first turned a struct with these stored fields into JSON. It is empty unless a struct comes from JSON.
+    pub(in crate::dynamodb::table) serialised: HashMap<Checksum, Moment>,
 }
 
 /// Also returns the value that `convert` has converted with its marks, if it has any.
@@ -263,22 +289,45 @@ pub(in crate::dynamodb::table) fn with_marks<T>(convert: impl FnOnce() -> T) -> 
 
 /// The arguments `part` and `own` are parts of the marked value.
 impl Marked {
-    pub(in crate::dynamodb::table) fn has_struct_from_json(&self) -> bool {
-        self.sources.iter().any(|source| matches!(source, Source::Json))
+    fn new(value: AttributeValue, sources: Vec<Source>) -> Self {
+        let mut marked = Self { value, sources, serialised: HashMap::new() };
+        if let Some(run) = Run::current().filter(|_| marked.has_struct_from_json()) {
+            marked.serialised = run.serialised();
+        }
+        marked
     }
 
-    pub(in crate::dynamodb::table) fn is_from_json(&self, own: &Item) -> bool {
-        matches!(source_of(own, &self.sources), Some(Source::Json))
+    pub(in crate::dynamodb::table) fn has_struct_from_json(&self) -> bool {
+        self.sources.iter().any(|source| matches!(source, Source::Json(_)))
+    }
+
+    /// Returns whether the run has parsed one of the structs after it turned stored fields into JSON.
+    pub(in crate::dynamodb::table) fn has_passed_through_json(&self) -> bool {
+        let Some(first) = self.serialised.values().min() else { return false };
+        self.sources.iter().any(|source| matches!(source, Source::Json(parsed_at) if parsed_at > first))
+    }
+
+    /// Returns `None` unless the struct comes from JSON.
+    pub(in crate::dynamodb::table) fn parsed_at(&self, own: &Item) -> Option<Moment> {
+        match source_of(own, &self.sources)? {
+            Source::Json(parsed_at) => Some(*parsed_at),
+            Source::Item(_) => None,
+        }
+    }
+
+    /// Returns the fields of an item that the struct lacks.
+    pub(in crate::dynamodb::table) fn stored_fields(&self, own: &Item) -> Option<&Item> {
+        match source_of(own, &self.sources)? {
+            Source::Item(fields) => fields.get(),
+            Source::Json(_) => None,
+        }
     }
 
     /// Returns whether a struct at any depth has fields of an item.
     pub(in crate::dynamodb::table) fn has_stored_fields(&self, part: &AttributeValue) -> bool {
         match part {
             L(members) => members.iter().any(|member| self.has_stored_fields(member)),
-            M(own) => {
-                matches!(source_of(own, &self.sources), Some(Source::Item(_)))
-                    || own.values().any(|value| self.has_stored_fields(value))
-            }
+            M(own) => self.stored_fields(own).is_some() || own.values().any(|value| self.has_stored_fields(value)),
             _ => false,
         }
     }
