@@ -95,6 +95,11 @@ async fn a_short_failure_of_dynamodb_changes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_guarantee_holds_after_a_crash_during_the_call() {
+    run_all(&[Failure::CrashDuringCall { executed: true }], |_, _, _| {}).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_guarantee_holds_after_every_crash_and_outage() {
     let mut failures = vec![
         Failure::NotAcknowledged,

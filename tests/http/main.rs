@@ -7,6 +7,7 @@ mod consumer;
 mod crashes;
 mod delivery;
 mod encoding;
+mod endings;
 mod error_texts;
 mod incomplete_responses;
 mod mistakes;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use oncebox::call::{CallError, ClientCall};
 use oncebox::prelude::*;
 use oncebox::quarantine::Reason;
 use oncebox_testing::{Given, SqsMessage, Subscription};
@@ -90,4 +91,35 @@ fn a_then_uses_its_event_and_its_table_without_clones_and_can_wait_too() {
     let scenario = scenario.when(&paid()).then_retry_delay(HOUR..=HOUR);
     scenario.kit().memory().put_value("receipts", json!({"id": "a"}));
     scenario.retried().then_applied().then_has("receipts", "a", json!({"status": 201}));
+}
+
+#[test]
+fn a_call_keeps_the_delay_of_its_client_its_check_and_its_credentials() {
+    let given = || Given::new().setting("MAIL_URL", "https://mail.test");
+    let errors: [fn() -> CallError; 2] =
+        [|| later(HOUR).into(), || CallError::not_executed("the shop is closed").retry_after(Duration::from_hours(1))];
+    let mail = || HttpCall::idempotent(Request::post("/mails"), Duration::from_hours(24));
+    let plain = move |_: Message<Paid>| async move { Ok::<_, HandlerError>(mail()) };
+    let mut scenarios = vec![
+        given().function(|env| {
+            env.consumer("mail", ()).http(env.provider("MAIL").credentials(async || Err(later(HOUR)))).on(plain)
+        }),
+        given().function(|env| {
+            env.consumer("mail", ()).http(env.provider("MAIL").secret_query("key", async || Err(later(HOUR)))).on(plain)
+        }),
+    ];
+    for error in errors {
+        let client = move |_: Message<Paid>| async move {
+            Ok::<_, HandlerError>(ClientCall::not_idempotent("chat", OnUnknown::SendAgain, move || async move {
+                Err::<(), _>(error())
+            }))
+        };
+        let checked =
+            move |_: Message<Paid>| async move { Ok::<_, HandlerError>(mail().check_response(move |_| Err(error()))) };
+        scenarios.push(given().function(|env| env.consumer("chat", ()).on(client)));
+        scenarios.push(given().function(|env| env.consumer("mail", ()).http(env.provider("MAIL")).on(checked)));
+    }
+    for scenario in scenarios {
+        scenario.when(&paid()).then_transient("the shop is closed").then_retry_delay(HOUR..=HOUR);
+    }
 }

@@ -112,3 +112,34 @@ fn a_flag_and_the_token_of_another_page_are_no_secrets() {
         .unwrap();
     given(Given::new().strict(), request).0.when(&paid()).then_applied();
 }
+
+#[test]
+fn a_name_that_is_not_secret_is_sent_and_no_other() {
+    let form = || Request::post("/intents").form(&[("confirmation_token", "ct-1")]).unwrap();
+    let others = || form().header("X-Api-Key", "public").query(&[("access_token", "public")]).unwrap();
+    for (request, mistakes) in [
+        (form(), &["secret-in-query"][..]),
+        (others().not_secret("confirmation_token"), &["secret-in-header", "secret-in-query"]),
+        (others().not_secret("confirmation_token").not_secret("X-Api-Key").not_secret("access_token"), &[]),
+    ] {
+        let (log, _guard) = Capture::start("warn");
+        let scenario = given(Given::new(), request).0;
+        scenario.kit().provider("MAIL").always(|_| ProviderResult::ResponseLost);
+        let scenario = scenario.when(&paid()).retried();
+        assert_eq!(
+            (&scenario.kit().mistakes()[..], queries(&scenario).len()),
+            (mistakes, if mistakes.is_empty() { 2 } else { 0 })
+        );
+        assert_eq!(
+            (log.text().contains("not_secret"), log.text().contains("another request")),
+            (!mistakes.is_empty(), false)
+        );
+    }
+}
+
+#[test]
+fn the_error_of_a_nested_value_in_a_form_shows_a_spelling_that_works() {
+    let error = Request::post("/plans").form(&serde_json::json!({"metadata": {"plan": "pro"}})).unwrap_err();
+    assert!(error.to_string().contains(r#"("metadata[plan]", "pro")"#), "{error}");
+    assert!(Request::post("/plans").form(&[("metadata[plan]", "pro")]).is_ok());
+}

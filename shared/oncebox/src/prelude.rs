@@ -1,5 +1,8 @@
 //! The names that most functions need: `use oncebox::prelude::*;`.
 
+#[cfg(feature = "consumer")]
+pub use futures::future::Either;
+
 pub use crate::Error;
 pub use crate::dynamodb::{Rest, Table};
 pub use crate::effect::Reads;

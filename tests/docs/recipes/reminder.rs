@@ -55,14 +55,13 @@ async fn remind(
     due: Message<ReminderDue>,
     reads: Reads,
     table: Table,
-) -> Result<Option<HttpCall>, HandlerError> {
-    // No commit can check a read that decides about a call.
-    let found: Option<Appointment> = reads.get_item(&table.unchecked(), &due.id).await?;
-    // After an outage, the appointment can be over.
+) -> Result<Either<HttpCall, Effects>, HandlerError> {
+    let found: Option<Appointment> = reads.get_item(&table, &due.id).await?;
+    // After an outage, the appointment can be cancelled, moved or over.
     if found.is_none_or(|found| found.starts_at != due.starts_at) || due.starts_at <= due.now() {
-        return Ok(None);
+        return Ok(Either::Right(Effects::new().abandon_call()));
     }
-    Ok(Some(HttpCall::idempotent(Request::post("/reminders").json(&*due)?, DAY)))
+    Ok(Either::Left(HttpCall::idempotent(Request::post("/reminders").json(&*due)?, DAY)))
 }
 
 fn api(env: &Env) -> impl Function {
@@ -153,7 +152,7 @@ fn no_reminder_follows_its_appointment() {
 }
 
 #[test]
-fn a_late_reminder_is_withdrawn_or_else_quarantined_if_it_may_have_been_sent() {
+fn a_late_reminder_is_abandoned_also_if_it_may_have_been_sent() {
     for is_sent in [false, true] {
         system().seeds([0]).run(|run| {
             let email = run.provider("EMAIL");
@@ -166,8 +165,8 @@ fn a_late_reminder_is_withdrawn_or_else_quarantined_if_it_may_have_been_sent() {
             email.down_for(DAY);
             run.settle();
             assert_eq!(
-                (email.carried_out().len(), run.quarantined().is_empty()),
-                (usize::from(is_sent), !is_sent)
+                (email.carried_out().len(), run.items("pending-calls").len()),
+                (usize::from(is_sent), 0)
             );
         });
     }
@@ -188,4 +187,20 @@ fn a_cancel_or_a_move_stops_a_reminder_in_a_backlog_beside_a_second_consumer() {
             assert_eq!((run.events::<ReminderDue>().len(), emails(run)), (1, 0));
         });
     }
+}
+
+/// A read can miss an item that DynamoDB is still applying.
+#[test]
+fn an_appointment_that_the_read_has_missed_gets_its_reminder() {
+    let starts_at: Timestamp = "2027-01-16T07:00:00Z".parse().unwrap();
+    let appointment = Appointment { id: "a-1".into(), title: "Dentist".into(), starts_at };
+    let given = Given::new()
+        .strict()
+        .table("appointments", ["id"])
+        .setting("EMAIL_URL", "https://email.test");
+    let scenario = given
+        .function(reminders)
+        .before_commit(|memory| memory.put_value("appointments", appointment));
+    let scenario = scenario.when(&ReminderDue { id: "a-1".into(), starts_at }).then_applied();
+    assert_eq!(scenario.kit().provider("EMAIL").carried_out().len(), 1);
 }

@@ -63,6 +63,8 @@ struct Line {
     /// Whether the write to the quarantine table has succeeded. Only the lines about that write have it.
     message_quarantined: Option<bool>,
     #[serde(default)]
+    call_abandoned: bool,
+    #[serde(default)]
     spans: Vec<Span>,
     /// Where the JSON format of `tracing-subscriber` has everything except the spans.
     fields: Option<Box<Line>>,
@@ -102,6 +104,19 @@ pub(crate) async fn failed_attempts(
         (end, length) = (start - 1, length * 20);
     }
     search.found.into_iter().collect()
+}
+
+/// Returns whether the handler has abandoned a call with the commit of an event, at this time in epoch milliseconds.
+pub(crate) async fn has_abandoned_call(
+    aws: &Aws,
+    function: &Function,
+    id: &str,
+    applied_at: i64,
+) -> Result<bool, Failure> {
+    let mut search = Search::new(aws, function, id);
+    // The line follows the commit's response, which can take until the end of the invocation.
+    search.read(applied_at..=applied_at + LAST_RETRY_MILLIS, |_| false).await?;
+    Ok(search.parser.abandoned.contains(id))
 }
 
 /// Finds the last failure of each event in the last `millis`, the newest first, if a retry follows it. The error
@@ -232,6 +247,8 @@ struct Parser<'a> {
     rejected: Option<FailedAttempt>,
     /// The last rejected event of a message with several events that was not quarantined. The message's own line names no event.
     of_several: Option<FailedAttempt>,
+    /// The ids of the events whose handler has abandoned a call.
+    abandoned: BTreeSet<String>,
 }
 
 impl Parser<'_> {
@@ -246,6 +263,7 @@ impl Parser<'_> {
         }
 
         let id = line.event_id.as_ref().or(span.event_id.as_ref()).or(span.message_id.as_ref()).cloned();
+        self.abandoned.extend(id.clone().filter(|_| line.call_abandoned));
         match (line.message_quarantined, id) {
             (Some(false), Some(id)) => self.quarantine_errors.extend([(id, line.error?)]),
             (Some(false), None) => {

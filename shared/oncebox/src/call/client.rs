@@ -45,7 +45,7 @@ type ClientFunction = Box<dyn FnOnce(Vec<u8>, String) -> BoxFuture<'static, Resu
 #[must_use = "the call is made only if the handler returns this"]
 pub struct ClientCall {
     provider: String,
-    plan: Plan,
+    pub(crate) plan: Plan,
     /// `None` if the input cannot be stored.
     #[debug(skip)]
     function: Option<ClientFunction>,
@@ -120,7 +120,7 @@ impl ClientCall {
     /// manual's five rules.
     ///
     /// That handler can still read an [unchecked](crate::dynamodb::Table::unchecked) table for data that decides nothing, such as an
-    /// address, or to withdraw its call by returning `None`. Such a read can be out of date, and guards no write of `then`. So read the
+    /// address, or to [withdraw](Self::withdraw_if) its call. Such a read can be out of date, and guards no write of `then`. So read the
     /// item again with the `Reads` that `then` gets.
     ///
     /// [`Response::json`] returns the output, which can have 128 KiB as JSON, and [`Response::request_body`] has the
@@ -134,14 +134,17 @@ impl ClientCall {
         self
     }
 
+    /// Withdraws the call if `is_unwanted`, as [`HttpCall::withdraw_if`](crate::http::HttpCall::withdraw_if) does. A call that may have
+    /// been made is finished with its stored input, so that [`then`](Self::then) can undo it.
+    pub fn withdraw_if(mut self, is_unwanted: bool) -> Self {
+        self.plan.withdraw_if(is_unwanted);
+        self
+    }
+
     /// Sets the timeout of one attempt (default: 10 s, at least 3 s), after which its outcome is unknown.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.plan.set_timeout(timeout);
         self
-    }
-
-    pub(crate) fn has_then(&self) -> bool {
-        self.plan.has_then()
     }
 
     /// Returns what the protocol needs, or the verdict of a call that can never be made.

@@ -10,7 +10,7 @@ use super::operation::CallOperation;
 use super::pending::PendingCall;
 use super::plan::{CallResult, CallSender, Idempotency, MIN_TIMEOUT, OnUnknown, Plan, Target};
 use super::response::Response;
-use super::state::{NextStep, incomplete, unknown};
+use super::state::{NextStep, find_pending, incomplete, unknown};
 use crate::dynamodb::{Item, WriteError};
 use crate::effect::error::HandlerError;
 use crate::engine::planner::INBOX_ROW;
@@ -69,20 +69,16 @@ impl Execution<'_> {
     /// Returns the verdict that [`run`](Self::run) would have now if the provider accepted the call, without sending or
     /// writing anything.
     pub(crate) async fn dry_run(&self) -> Verdict {
-        if let Err(stopped) = self.call_despite_stop().await {
+        if let Err(stopped) = self.call_to_continue().await {
             return stopped;
         }
         if let Some(loss) = self.delivery.loss() {
             return self.recorded_call(loss).err().unwrap_or(Verdict::Applied);
         }
-        let existing = match self.committer.database.get(self.table, self.new_call().key()).await {
-            Ok(None) => return Verdict::Applied,
-            Ok(Some(row)) => PendingCall::read(&row),
-            Err(error) => return Verdict::failed(&error),
-        };
-        match existing.ok_or_else(incomplete).and_then(|call| self.next_step(&call)) {
-            Ok(NextStep::Send | NextStep::Commit(_)) => Verdict::Applied,
-            Ok(NextStep::Forget(verdict)) | Err(verdict) => verdict,
+        let existing = find_pending(self.table, self.committer, self.delivery).await;
+        match existing.and_then(|call| call.map(|call| self.next_step(&call)).transpose()) {
+            Ok(None | Some(NextStep::Send | NextStep::Commit(_))) => Verdict::Applied,
+            Ok(Some(NextStep::Forget(verdict))) | Err(verdict) => verdict,
         }
     }
 
@@ -95,7 +91,8 @@ impl Execution<'_> {
             Ok(lease) => lease,
             Err(verdict) => return verdict,
         };
-        if lease.pending.request != self.plan.request && !matches!(lease.step, NextStep::Forget(_)) {
+        let is_other = !self.plan.is_withdrawn() && !lease.pending.request.has_same_bytes(&self.plan.request);
+        if is_other && !matches!(lease.step, NextStep::Forget(_)) {
             // This is not reported as a mistake, because correct code can put the time into a body.
             tracing::warn!("the handler has built another request, but the call continues with the stored one");
         }
@@ -135,7 +132,7 @@ impl Execution<'_> {
         let mut step = NextStep::Send;
         for _ in 0..MAX_LEASE_ATTEMPTS {
             if replaces.is_none()
-                && let Some(existing) = self.call_despite_stop().await?
+                && let Some(existing) = self.call_to_continue().await?
             {
                 step = self.next_step(&existing)?;
                 replaces = Some(existing.lease.clone());
@@ -187,19 +184,24 @@ impl Execution<'_> {
         Err(Verdict::Transient("other deliveries of this event are processing the call".to_owned()))
     }
 
-    /// Returns the pending call if the run has a stop. A call that may have been sent must continue, so only a new one is stopped.
+    /// Returns the pending call if the run must not start one, because it has a stop or has withdrawn its call. A call that may have
+    /// been sent continues in both cases.
     ///
     /// # Errors
-    /// Returns the verdict of a stopped call.
-    pub(crate) async fn call_despite_stop(&self) -> Result<Option<PendingCall>, Verdict> {
-        let Some(stop) = &self.stop else { return Ok(None) };
-        let key = PendingCall::key_of(&self.committer.consumer, self.delivery.event);
-        match self.committer.database.get(self.table, key).await.map_err(|error| Verdict::failed(&error))? {
-            Some(row) => PendingCall::read(&row).map(Some).ok_or_else(incomplete),
-            None => {
+    /// Returns the verdict of such a run if there is no pending call.
+    pub(crate) async fn call_to_continue(&self) -> Result<Option<PendingCall>, Verdict> {
+        // A redo repeats what was done, whatever the handler wants by now.
+        let is_withdrawn = self.plan.is_withdrawn() && self.delivery.loss().is_none();
+        if self.stop.is_none() && !is_withdrawn {
+            return Ok(None);
+        }
+        match (find_pending(self.table, self.committer, self.delivery).await?, &self.stop) {
+            (Some(call), _) => Ok(Some(call)),
+            (None, Some(stop)) => {
                 stop.clone().put_back();
                 Err(Verdict::Transient(stop.to_string()))
             }
+            (None, None) => Err(Verdict::Transient("the withdrawn call has ended in the meantime".to_owned())),
         }
     }
 
@@ -363,6 +365,11 @@ impl Execution<'_> {
         let credentials_time = remaining.saturating_sub(self.delivery.deadline.remaining(database.now()));
         let timeout = self.timeout(credentials_time).ok_or(Verdict::NotStarted)?;
         let result = sender.send(self.plan, &lease.pending, timeout).await;
+        self.plan
+            .asked_delay
+            .get()
+            .into_iter()
+            .for_each(|delay| self.delivery.trace.note_delay(*delay, database.now()));
         // Without the path, which can contain payload.
         let provider = self.target.name.as_ref().unwrap_or(&self.target.address);
         let status = match &result {

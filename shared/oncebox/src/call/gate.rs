@@ -85,8 +85,8 @@ impl Gates {
 
     async fn permit<'a>(&self, execution: &'a Execution<'a>) -> Result<Permit<'a>, Verdict> {
         let Execution { plan, target, committer, delivery, .. } = execution;
-        // A stopped call takes no turn from the others.
-        execution.call_despite_stop().await?;
+        // A call that must not start takes no turn from the others.
+        execution.call_to_continue().await?;
         let gate = self.gate(target);
         let mut obeys_breaker = !self.is_breaker_off;
         loop {

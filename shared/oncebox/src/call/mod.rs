@@ -23,7 +23,7 @@
 //! ```
 //!
 //! The consumer needs the setting `PENDING_CALLS_TABLE`. To decide whether to call, a handler returns an `Option` of a call, or
-//! a `futures::future::Either` of a call and [`Effects`](crate::effect::Effects).
+//! an [`Either`](crate::prelude::Either) of a call and [`Effects`](crate::effect::Effects).
 //!
 //! # How a call survives a crash
 //! DynamoDB cannot include a call in a transaction, so the consumer makes the call recoverable:
@@ -34,7 +34,8 @@
 //!
 //! If the consumer crashes, the next delivery finds the pending call. If the provider honours an idempotency key, it
 //! repeats the call with the same key and input. Otherwise, [`OnUnknown`] decides. A call that may have been sent is never
-//! forgotten, also if an operator discards its event.
+//! forgotten, also if an operator discards its event. Only its handler can end it: [`ClientCall::withdraw_if`] finishes it so that it
+//! can be undone, and [`Effects::abandon_call`](crate::effect::Effects::abandon_call) forgets it.
 
 mod aws;
 mod breaker;
@@ -63,4 +64,4 @@ pub use plan::OnUnknown;
 pub(crate) use plan::{CONNECT_TIMEOUT, CallResult, CallSender, Idempotency, MAX_RESPONSE, MAY_HAVE_RUN, Plan, Target};
 pub use response::Response;
 pub(crate) use sdk_requests::watched_by_calls;
-pub(crate) use state::check_not_pending;
+pub(crate) use state::{abandon, check_not_pending, find_pending};

@@ -2,7 +2,7 @@
 
 use std::any::TypeId;
 use std::future;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -47,6 +47,10 @@ pub(crate) struct Plan {
     pub(crate) check: Option<Check>,
     /// The name that the handler has given to the operation.
     pub(crate) operation: Option<String>,
+    /// Whether one of the handler's `withdraw_if` is true, or `None` if it has none.
+    withdrawal: Option<bool>,
+    /// The delay that a [`CallError`] of this attempt has asked for.
+    pub(super) asked_delay: OnceLock<Duration>,
     pub(super) closures: Closures,
     #[debug(skip)]
     pub(super) then: Then,
@@ -141,6 +145,8 @@ impl Plan {
             max_response: MAX_RESPONSE,
             check: None,
             operation: None,
+            withdrawal: None,
+            asked_delay: OnceLock::new(),
             closures: Closures::default(),
             then,
         }
@@ -160,6 +166,32 @@ impl Plan {
 
     pub(crate) fn has_then(&self) -> bool {
         self.closures.then.is_some()
+    }
+
+    pub(crate) fn withdraw_if(&mut self, is_unwanted: bool) {
+        *self.withdrawal.get_or_insert_default() |= is_unwanted;
+    }
+
+    /// Returns whether the handler only wants to finish a call that may have been sent.
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.withdrawal == Some(true)
+    }
+
+    /// Reports a `withdraw_if` whose call could not be finished and undone, whatever its argument is. Returns whether there is one.
+    pub(crate) fn report_unusable_withdrawal(&self) -> bool {
+        let problem = match self.idempotency {
+            _ if self.withdrawal.is_none() => return false,
+            _ if !self.has_then() => "has no .then(…) that could undo it",
+            Idempotency::None(OnUnknown::SendAgain) => {
+                "has OnUnknown::SendAgain, so finishing it could carry it out twice"
+            }
+            Idempotency::Key { .. } | Idempotency::None(OnUnknown::Quarantine) => return false,
+        };
+        Mistake::CallSettingIgnored.report(format_args!(
+            "a call with .withdraw_if(…) {problem}; to forget a call that is no longer wanted, return \
+             Effects::new().abandon_call() instead of it"
+        ));
+        true
     }
 
     pub(crate) fn set_timeout(&mut self, timeout: Duration) {
@@ -206,7 +238,10 @@ impl Plan {
     }
 
     /// Returns the result of an attempt that has ended with this error.
-    pub(super) fn failed(&self, CallError(failure): CallError) -> CallResult {
+    pub(super) fn failed(&self, CallError { failure, delay }: CallError) -> CallResult {
+        if let Some(delay) = delay {
+            self.asked_delay.get_or_init(|| delay);
+        }
         match failure {
             CallFailure::NotExecuted(problem) => CallResult::NotExecuted(problem),
             CallFailure::Rejected(problem) => CallResult::Rejected(problem),

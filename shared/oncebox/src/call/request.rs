@@ -63,6 +63,9 @@ pub struct Request {
     /// Why `segment` or `suffix` has refused a value. Such a request is never stored or sent.
     #[debug(skip)]
     pub(crate) invalid_path: Option<&'static str>,
+    /// The names of [`not_secret`](Self::not_secret), which are not stored.
+    #[debug(skip)]
+    pub(crate) not_secret: Vec<String>,
 }
 
 impl Request {
@@ -83,7 +86,7 @@ impl Request {
     ///
     /// `/`, `?`, `&`, `+` and `..` keep their meaning in `path`, so never put data into it with `format!`.
     pub fn with_encoded_path(method: Method, path: String) -> Self {
-        Self { method, path, headers: Vec::new(), body: Vec::new(), invalid_path: None }
+        Self { method, path, headers: Vec::new(), body: Vec::new(), invalid_path: None, not_secret: Vec::new() }
     }
 
     /// Encodes `value` and appends it to the path as one segment, before any query.
@@ -196,7 +199,8 @@ impl Request {
     }
 
     /// Sets a form as the body, and the content type `application/x-www-form-urlencoded` unless the request has one.
-    /// `pairs` is a list of names and values, a map or a struct. The form is stored, so a name such as `api_secret` blocks the call.
+    /// `pairs` is a list of names and values, a map or a struct. The form is stored, so a name such as `api_secret` blocks the call,
+    /// unless it is [`not_secret`](Self::not_secret).
     ///
     /// # Errors
     /// Returns a permanent error if `pairs` has another shape, or a nested value.
@@ -213,6 +217,27 @@ impl Request {
         Ok(self.default_content_type(FORM).body(body))
     }
 
+    /// Says that the header, or the parameter of the query or the form, with this name has no secret, although its name suggests one.
+    /// Its value is then stored with the pending call.
+    ///
+    /// # Examples
+    /// ```
+    /// use oncebox::http::Request;
+    ///
+    /// let request = Request::post("/payment_intents").form(&[("confirmation_token", "ct-1")])?.not_secret("confirmation_token");
+    /// # Ok::<(), oncebox::consumer::HandlerError>(())
+    /// ```
+    pub fn not_secret(mut self, name: impl Into<String>) -> Self {
+        self.not_secret.push(name.into());
+        self
+    }
+
+    /// Compares the parts that are stored and sent.
+    pub(super) fn has_same_bytes(&self, other: &Self) -> bool {
+        (&self.method, &self.path, &self.headers, &self.body)
+            == (&other.method, &other.path, &other.headers, &other.body)
+    }
+
     fn default_content_type(self, content_type: &str) -> Self {
         let has_type = self.headers.iter().any(|(name, _)| name == CONTENT_TYPE);
         if has_type { self } else { self.header(CONTENT_TYPE, content_type) }
@@ -220,7 +245,9 @@ impl Request {
 
     /// Reports each header and each parameter of the query or the form whose name says that it is a secret.
     pub(crate) fn report_secrets(&self, built: &reqwest::Request) {
-        for (name, _) in self.headers.iter().filter(|(name, _)| is_secret(name)) {
+        let can_be_secret = |name: &str| !self.not_secret.iter().any(|harmless| harmless.eq_ignore_ascii_case(name));
+        let is_secret_parameter = |name: &str, value: &str| is_secret_parameter(name, value) && can_be_secret(name);
+        for (name, _) in self.headers.iter().filter(|(name, _)| is_secret(name) && can_be_secret(name)) {
             Mistake::SecretInHeader
                 .report(format_args!("the header {} would be stored with the pending call", redacted_name(name)));
         }
@@ -305,7 +332,7 @@ fn encode_pairs<T: Serialize + ?Sized>(part: &str, pairs: &T) -> Result<String, 
     encoded.ok_or_else(|| {
         HandlerError::permanent(format!(
             "the {part} of the request cannot be encoded; pass a list of pairs, a map or a struct, whose values are \
-             strings, finite numbers or booleans"
+             strings, finite numbers or booleans; give a nested value a pair of its own, such as (\"metadata[plan]\", \"pro\")"
         ))
     })
 }

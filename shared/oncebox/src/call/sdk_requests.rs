@@ -74,11 +74,11 @@ impl SentRequests {
     /// Runs the closure of a call. Its error is unknown if a request may have taken effect.
     pub(super) async fn watch<T>(call: impl Future<Output = Result<T, CallError>>) -> Result<T, CallError> {
         let requests = Self::default();
-        CURRENT.scope(Some(requests.clone()), call).await.map_err(|error| match error.0 {
+        CURRENT.scope(Some(requests.clone()), call).await.map_err(|error| match error.failure {
             CallFailure::NotExecuted(problem) | CallFailure::Rejected(problem) if requests.may_have_effect() => {
                 CallError::unknown(format!("{problem}, but a request of the call may have taken effect"))
             }
-            failure => CallError(failure),
+            failure => CallError { failure, delay: error.delay },
         })
     }
 

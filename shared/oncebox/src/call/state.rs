@@ -1,7 +1,7 @@
 //! The states of a pending call, and what the consumer, a dry run and an operator can do in each.
 //!
-//! One rule explains them: **a call that may have been sent is never forgotten**. Its row ends only in the transaction
-//! that writes the inbox key, or when it is certain that the provider did nothing.
+//! One rule explains them: **a call that may have been sent is never forgotten**, unless its handler abandons it by name. Its row ends
+//! only in the transaction that writes the inbox key, or when it is certain that the provider did nothing.
 //!
 //! | State | A delivery | `resolve --executed` | `resolve --not-executed` | `discard` |
 //! |---|---|---|---|---|
@@ -12,6 +12,13 @@
 //! | `Discarded` | is `permanent` | refused | no row, unless it was `Executed` | `Discarded` |
 //!
 //! `resolve --refused` is `--not-executed` for a call whose stored response is a refusal, so it also ends an `Executed` one.
+//!
+//! The handler can end a call that it no longer wants. Both ways wait for a lease and respect a discard, as any delivery does:
+//!
+//! | State | `withdraw_if(true)` | `abandon_call()` |
+//! |---|---|---|
+//! | no row | commits no effects, if there is still no row | commits the effects, if there is still no row |
+//! | `Unconfirmed`, `Executed` | continues the call, but never stores a new one | commits the effects and deletes the row, if its lease is unchanged |
 //!
 //! A discard erases the request but keeps the row, which stops copies of the event from calling again. A final discard does the same
 //! in the transaction that writes the inbox key, so that a repeated command still reports the call.
@@ -31,6 +38,7 @@
 
 use std::time::Duration;
 
+use aws_sdk_dynamodb::types::TransactWriteItem;
 use jiff::Timestamp;
 
 use super::operation::CallOperation;
@@ -147,7 +155,7 @@ impl PendingCall {
     ) -> Result<NextStep, Verdict> {
         self.check_open(delivery, now)?;
         if let Some(difference) = operation.difference(self) {
-            return Err(self.withdrawn(&difference));
+            return Err(self.left_behind(&difference));
         }
         let Some(response) = &self.response else {
             return self.check_repeat(operation, now).map(|()| NextStep::Send);
@@ -233,19 +241,34 @@ impl PendingCall {
 
     /// Returns the verdict of an event whose handler does not return this call any more. Its new result assumes that no
     /// call was made, so an operator must decide.
-    fn withdrawn(&self, reason: &str) -> Verdict {
+    fn left_behind(&self, reason: &str) -> Verdict {
         match self.response {
             Some(_) => Verdict::Permanent(format!(
                 "{reason}; the call was carried out by an earlier delivery, but its effects are missing; let the handler \
                  return the call again and redrive the message, or give up the event and discard it with --final before \
                  you correct the data"
             )),
-            None => unknown(&format!("{reason}; {NO_RESPONSE}")),
+            None => Verdict::Unknown(format!(
+                "{reason}; {NO_RESPONSE}; {ASK_PROVIDER}; or give up the event and discard it with --final"
+            )),
         }
     }
 }
 
 const NO_RESPONSE: &str = "an earlier delivery may have sent the request and stored no response";
+
+const ASK_PROVIDER: &str = "it is unknown whether the call was carried out, so it is not sent again; ask the provider, then use: \
+                            oncebox quarantine resolve";
+
+/// Reads the pending call of the delivery's event.
+pub(crate) async fn find_pending(
+    table: &str,
+    committer: &Committer,
+    delivery: &Delivery<'_>,
+) -> Result<Option<PendingCall>, Verdict> {
+    let row = committer.database.get(table, PendingCall::key_of(&committer.consumer, delivery.event)).await;
+    row.map_err(|error| Verdict::failed(&error))?.map(|row| PendingCall::read(&row).ok_or_else(incomplete)).transpose()
+}
 
 /// Checks that no earlier delivery has started a call for the event. `reason` says why this delivery makes none.
 pub(crate) async fn check_not_pending(
@@ -254,11 +277,21 @@ pub(crate) async fn check_not_pending(
     committer: &Committer,
     delivery: &Delivery<'_>,
 ) -> Result<(), Verdict> {
-    let row = committer.database.get(table, PendingCall::key_of(&committer.consumer, delivery.event)).await;
-    let Some(row) = row.map_err(|error| Verdict::failed(&error))? else { return Ok(()) };
-    let call = PendingCall::read(&row).ok_or_else(incomplete)?;
+    let Some(call) = find_pending(table, committer, delivery).await? else { return Ok(()) };
     call.check_open(delivery, committer.database.now())?;
-    Err(call.withdrawn(reason))
+    Err(call.left_behind(reason))
+}
+
+/// Returns the action that deletes the event's pending call, if it has one. The action fails if a delivery or an operator takes the
+/// call first.
+pub(crate) async fn abandon(
+    table: &str,
+    committer: &Committer,
+    delivery: &Delivery<'_>,
+) -> Result<Option<TransactWriteItem>, Verdict> {
+    let Some(call) = find_pending(table, committer, delivery).await? else { return Ok(None) };
+    call.check_open(delivery, committer.database.now())?;
+    call.delete(table).map(Some).map_err(|error| Verdict::Permanent(error.to_string()))
 }
 
 pub(super) fn incomplete() -> Verdict {
@@ -266,8 +299,5 @@ pub(super) fn incomplete() -> Verdict {
 }
 
 pub(super) fn unknown(problem: &str) -> Verdict {
-    Verdict::Unknown(format!(
-        "{problem}; it is unknown whether the call was carried out, so it is not sent again; ask the provider, then use: \
-         oncebox quarantine resolve"
-    ))
+    Verdict::Unknown(format!("{problem}; {ASK_PROVIDER}"))
 }

@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 #[cfg(feature = "http")]
-use super::calls::{Calls, Mode};
+use super::calls::{Call, Calls, Mode};
 use super::handler::{Handlers, PreparedHandler, SingleWrite, Work};
 use super::unhandled::Unhandled;
 use crate::decode::Decoders;
@@ -16,6 +16,10 @@ use crate::inbox::{RaisedWindow, Retention, too_old};
 use crate::quarantine::table::Quarantine;
 use crate::support::mistakes::Stop;
 use crate::time::Deadline;
+
+#[cfg(feature = "http")]
+const NO_CALL: &str =
+    "the handler returns no call, but neither finishes its call with withdraw_if nor forgets it with abandon_call";
 
 pub(super) struct Processor {
     pub(super) committer: Committer,
@@ -224,7 +228,7 @@ impl Processor {
                 Attempt::Done(Box::pin(self.calls.run(*call, Mode::Deliver, committer, delivery)).await)
             }
             #[cfg(feature = "http")]
-            Work::InsteadOfCall(effects) => Box::pin(self.calls.commit_instead(effects, committer, delivery)).await,
+            Work::InsteadOfCall(effects) => Box::pin(self.calls.commit_instead(effects, committer, delivery)).await?,
         })
     }
 
@@ -240,17 +244,28 @@ impl Processor {
         if needs_row && delivery.decision.is_some() && delivery.loss().is_none() {
             return Err(Verdict::Unhandled);
         }
+        #[cfg_attr(
+            not(feature = "http"),
+            expect(unused_variables, reason = "only a consumer with calls has one to abandon")
+        )]
+        let abandons_call = work.as_ref().is_ok_and(Work::abandons_call);
         #[cfg(feature = "http")]
-        {
-            let reason = match &work {
-                Ok(Work::Call(_)) => None,
-                Ok(_) => Some("the handler returns no call"),
-                Err(error) => error.permanent.then_some(error.reason.as_str()),
-            };
-            if let Some(reason) = reason {
-                self.calls.check_none(reason, &self.committer, delivery).await?;
+        let work = match work {
+            Ok(Work::Call(call)) => Ok(Box::pin(self.unless_withdrawn(call, delivery)).await?),
+            Ok(Work::Transaction(effects) | Work::InsteadOfCall(effects)) if abandons_call => {
+                Ok(Work::InsteadOfCall(effects))
             }
-        }
+            work => {
+                let reason = match &work {
+                    Ok(_) => Some(NO_CALL),
+                    Err(error) => error.permanent.then_some(error.reason.as_str()),
+                };
+                if let Some(reason) = reason {
+                    self.calls.check_none(reason, &self.committer, delivery).await?;
+                }
+                work
+            }
+        };
         if let (Ok(work), Some(table)) = (&work, delivery.turn.checked_table()) {
             work.report_read(&table);
         }
@@ -258,6 +273,25 @@ impl Processor {
             Some(too_old) => Box::pin(self.refuse_old(work?, too_old, delivery)).await,
             None => Ok(work?),
         }
+    }
+
+    /// Returns the work of a call, which is that of `None` if the handler has withdrawn it before any request could leave.
+    #[cfg(feature = "http")]
+    async fn unless_withdrawn(&self, call: Box<Call>, delivery: &Delivery<'_>) -> Result<Work, Verdict> {
+        let is_unusable = call.plan().report_unusable_withdrawal();
+        if !call.plan().is_withdrawn() {
+            return Ok(Work::Call(call));
+        }
+        // Other stops let a pending call continue, but this call is unwanted, and nothing would undo it.
+        if is_unusable {
+            crate::engine::unless_stopped()?;
+        }
+        if !self.calls.has_begun(&self.committer, delivery).await? {
+            return Ok(Work::InsteadOfCall(crate::effect::Effects::new()));
+        }
+        // The run has been treated like one with effects so far. A provisional one is repeated, whatever its verdict is.
+        delivery.turn.step_aside();
+        if delivery.turn.is_provisional() { Err(Verdict::NotStarted) } else { Ok(Work::Call(call)) }
     }
 
     /// Advances the item of `UpsertNext` for an event without a handler, so that later events do not wait for it.

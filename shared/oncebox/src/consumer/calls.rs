@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use aws_sdk_dynamodb::types::TransactWriteItem;
+
 use super::config::{CallInterval, Config};
 use crate::call::pending::PendingCall;
-use crate::call::{ClientCall, Execution, Gates, check_not_pending};
+use crate::call::{ClientCall, Execution, Gates, Plan, abandon, check_not_pending, find_pending};
 use crate::dynamodb::Item;
 use crate::effect::Effects;
 use crate::engine::{Attempt, Committer, Delivery, Verdict};
@@ -22,12 +24,9 @@ pub enum Call {
 }
 
 impl Call {
-    /// Returns whether effects follow the call.
-    pub(super) fn has_then(&self) -> bool {
-        match self {
-            Self::Http(call) => call.plan.has_then(),
-            Self::Client(call) => call.has_then(),
-        }
+    pub(super) fn plan(&self) -> &Plan {
+        let (Self::Http(HttpCall { plan, .. }) | Self::Client(ClientCall { plan, .. })) = self;
+        plan
     }
 }
 
@@ -177,6 +176,16 @@ impl Calls {
         Some((self.table.clone()?, PendingCall::key_of(&committer.consumer, event)))
     }
 
+    /// Returns whether a request for the event can have left. In a redo, the receipt says that, unless it is too old.
+    pub(super) async fn has_begun(&self, committer: &Committer, delivery: &Delivery<'_>) -> Result<bool, Verdict> {
+        match (delivery.loss(), &self.table) {
+            (Some(loss), _) => Ok(loss.receipt.as_ref().is_none_or(|receipt| receipt.call.is_some())),
+            (None, Some(table)) => Ok(find_pending(table, committer, delivery).await?.is_some()),
+            // The call then fails like a wanted one, so that the first test shows the missing table.
+            (None, None) => Ok(true),
+        }
+    }
+
     /// Checks that the event has no pending call, before it gets a result without one.
     pub(super) async fn check_none(
         &self,
@@ -201,17 +210,35 @@ impl Calls {
         row.map_err(|error| Verdict::failed(&error))?.map_or(Ok(()), |_| Err(Verdict::Permanent(problem.to_owned())))
     }
 
+    /// Returns the action that deletes the event's pending call, if it has one and the effects abandon it.
+    pub(super) async fn abandoned(
+        &self,
+        effects: &Effects,
+        committer: &Committer,
+        delivery: &Delivery<'_>,
+    ) -> Result<Option<TransactWriteItem>, Verdict> {
+        let Some(table) = self.table.as_ref().filter(|_| effects.abandons_call) else { return Ok(None) };
+        abandon(table, committer, delivery).await
+    }
+
     /// Commits the effects of a handler that decided against a call, unless a concurrent delivery has decided for it.
     pub(super) async fn commit_instead(
         &self,
         effects: Effects,
         committer: &Committer,
         delivery: &Delivery<'_>,
-    ) -> Attempt {
-        let key = PendingCall::key_of(&committer.consumer, delivery.event);
-        match self.table.as_ref().map(|table| PendingCall::check_absent(table, key)).transpose() {
-            Ok(check) => committer.commit(effects, delivery, check.as_ref()).await,
-            Err(error) => Attempt::Done(Verdict::Permanent(error.to_string())),
+    ) -> Result<Attempt, Verdict> {
+        let Some(delete) = self.abandoned(&effects, committer, delivery).await? else {
+            let key = PendingCall::key_of(&committer.consumer, delivery.event);
+            let check = self.table.as_ref().map(|table| PendingCall::check_absent(table, key)).transpose();
+            let check = check.map_err(|error| Verdict::Permanent(error.to_string()))?;
+            return Ok(committer.commit(effects, delivery, check.as_ref()).await);
+        };
+        let attempt = committer.commit(effects, delivery, Some(&delete)).await;
+        if matches!(attempt, Attempt::Done(Verdict::Applied)) {
+            delivery.trace.call_abandoned();
+            tracing::warn!(call_abandoned = true, "the handler has abandoned a call that may have been carried out");
         }
+        Ok(attempt)
     }
 }

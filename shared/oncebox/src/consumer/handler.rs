@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use crate::effect::error::{HandlerError, IntoHandlerError};
-use crate::effect::{Change, ConditionalEffect, Effects, Insert, Reads, Upsert, UpsertNext};
+use crate::effect::{Change, ConditionalEffect, Effects, Insert, OnConditionFailed, Reads, Upsert, UpsertNext};
 use crate::engine::Delivery;
 use crate::event::{Malformed, Message, shape};
 use crate::support::mistakes::Mistake;
@@ -199,6 +199,7 @@ pub enum Work {
 }
 
 impl Work {
+    /// Returns whether it can become a transaction that checks what the handler has read.
     pub(super) fn is_effects(&self) -> bool {
         match self {
             Self::Transaction(_) => true,
@@ -206,8 +207,27 @@ impl Work {
             #[cfg(feature = "http")]
             Self::InsteadOfCall(_) => true,
             #[cfg(feature = "http")]
-            Self::Call(_) => false,
+            Self::Call(call) => call.plan().is_withdrawn(),
         }
+    }
+
+    /// Returns whether its effects forget a pending call, and reports a condition that would drop them.
+    pub(super) fn abandons_call(&self) -> bool {
+        let effects = match self {
+            Self::Transaction(effects) => effects,
+            Self::Write(_) | Self::Change(_) => return false,
+            #[cfg(feature = "http")]
+            Self::InsteadOfCall(effects) => effects,
+            #[cfg(feature = "http")]
+            Self::Call(_) => return false,
+        };
+        if effects.abandons_call && effects.on_condition_failed.contains(&OnConditionFailed::Stale) {
+            Mistake::ArgumentIgnored.report(
+                "effects with .abandon_call() have a write with OnConditionFailed::Stale, which would forget the call without them; \
+                 read the item, and decide in the handler",
+            );
+        }
+        effects.abandons_call
     }
 
     /// Reports that the handler has read a checked table, if this work writes later and cannot check that read.
@@ -219,7 +239,7 @@ impl Work {
                  return Effects"
             )),
             #[cfg(feature = "http")]
-            Self::Call(call) if call.has_then() => Mistake::ReadBeforeCall.report(format_args!(
+            Self::Call(call) if call.plan().has_then() => Mistake::ReadBeforeCall.report(format_args!(
                 "the handler reads from table {table:?} and returns a call with .then(…), so two events can both call for what \
                  they have read"
             )),

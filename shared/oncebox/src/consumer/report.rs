@@ -32,6 +32,7 @@ pub(super) fn batch(
     metrics.numbers("Receives", records.iter().map(Record::receive_count));
     let samples = || events().filter_map(|result| Some((&result.verdict, result.sample?)));
     metrics.count("CallRepeated", samples().filter(|(_, sample)| sample.call_repeated).count());
+    metrics.count("CallAbandoned", samples().filter(|(_, sample)| sample.call_abandoned).count());
     metrics.count("CircuitOpen", samples().filter(|(_, sample)| sample.circuit_open).count());
     let times = |of: fn(Sample) -> u64| samples().map(move |(_, sample)| of(sample)).filter(|time| *time > 0);
     metrics.durations("HandlerTime", times(|sample| sample.handler));

@@ -52,6 +52,7 @@ pub struct Effects {
     #[debug(skip)]
     pub(crate) on_condition_failed: Vec<OnConditionFailed>,
     pub(crate) outgoing: Outgoing,
+    pub(crate) abandons_call: bool,
 }
 
 /// What the consumer does if the condition of an action is false.
@@ -129,6 +130,18 @@ impl Effects {
         self
     }
 
+    /// Forgets the call that an earlier delivery of this event has begun, such as an email that is out of date. These effects commit
+    /// instead of those of its `then`, and its stored request is deleted. Without such a call, they commit like any others.
+    ///
+    /// **The provider may have carried out that call.** To undo a call, such as a charge, use its `withdraw_if` instead. Without either
+    /// method, a handler that no longer returns such a call has its event quarantined.
+    ///
+    /// In `then`, this does nothing. In a producer, or beside [`OnConditionFailed::Stale`], the commit is blocked.
+    pub fn abandon_call(mut self) -> Self {
+        self.abandons_call = true;
+        self
+    }
+
     /// Adds an action that your code has built for `TransactWriteItems`. Several can be collected into effects.
     pub fn write(self, action: TransactWriteItem) -> Self {
         self.write_or(action, OnConditionFailed::Rerun)
@@ -146,6 +159,7 @@ impl Effects {
         self.actions.extend(other.actions);
         self.on_condition_failed.extend(other.on_condition_failed);
         self.outgoing.extend(other.outgoing);
+        self.abandons_call |= other.abandons_call;
         self
     }
 

@@ -68,6 +68,11 @@ impl KnownCause {
         };
         std::iter::successors(Some(error), |&error| error.source()).find_map(of_one).unwrap_or(Self::Other)
     }
+
+    /// Returns the delay of [`HandlerError::retry_after`].
+    pub(crate) fn delay(self) -> Option<Duration> {
+        if let Self::TooEarly(delay) = self { Some(delay) } else { None }
+    }
 }
 
 /// The text of a temporary [`HandlerError`] whose cause is [`KnownCause::OutcomeUnknown`], as an [`Error`].

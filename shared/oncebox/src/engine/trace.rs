@@ -10,7 +10,7 @@ use tracing::Span;
 
 use crate::dynamodb::Database;
 use crate::effect::Gap;
-use crate::effect::error::{HandlerError, KnownCause};
+use crate::effect::error::HandlerError;
 use crate::event::{Envelope, TraceContext};
 use crate::telemetry::SPANS;
 use crate::time::Deadline;
@@ -24,6 +24,7 @@ pub(crate) struct RecordTrace {
     handler_micros: AtomicU64,
     commit_micros: AtomicU64,
     call_repeated: AtomicBool,
+    call_abandoned: AtomicBool,
     circuit_open: AtomicBool,
     /// Epoch milliseconds before which the message must not be retried.
     retry_at: AtomicI64,
@@ -42,6 +43,8 @@ pub(crate) struct Sample {
     pub(crate) age: Option<u64>,
     /// Whether an HTTP call was sent again although the first one may have been carried out.
     pub(crate) call_repeated: bool,
+    /// Whether the handler has abandoned a call that may have been carried out.
+    pub(crate) call_abandoned: bool,
     /// Whether the circuit breaker held the call back.
     pub(crate) circuit_open: bool,
 }
@@ -90,6 +93,7 @@ impl RecordTrace {
             handler_micros: AtomicU64::new(0),
             commit_micros: AtomicU64::new(0),
             call_repeated: AtomicBool::new(false),
+            call_abandoned: AtomicBool::new(false),
             circuit_open: AtomicBool::new(false),
             retry_at: AtomicI64::new(i64::MIN),
             asked_delay: OnceLock::new(),
@@ -106,15 +110,22 @@ impl RecordTrace {
     }
 
     pub(crate) fn retry_at(&self, time: Timestamp) {
-        self.retry_at.store(time.as_millisecond(), Ordering::Relaxed);
+        self.retry_at.fetch_max(time.as_millisecond(), Ordering::Relaxed);
     }
 
     /// Takes the delay of [`HandlerError::retry_after`].
     pub(crate) fn note_error(&self, error: &HandlerError, now: Timestamp) {
-        if let KnownCause::TooEarly(delay) = error.cause {
-            self.asked_delay.get_or_init(|| delay);
-            self.retry_at(Deadline::after(now, delay).instant());
-        }
+        error.cause.delay().into_iter().for_each(|delay| self.note_delay(delay, now));
+    }
+
+    /// Takes the delay that the user's code has asked for.
+    pub(crate) fn note_delay(&self, delay: Duration, now: Timestamp) {
+        self.asked_delay.get_or_init(|| delay);
+        self.retry_at(Deadline::after(now, delay).instant());
+    }
+
+    pub(crate) fn call_abandoned(&self) {
+        self.call_abandoned.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn call_repeated(&self) {
@@ -138,6 +149,7 @@ impl RecordTrace {
             commit: self.commit_micros.load(Ordering::Relaxed),
             age: age.map(micros),
             call_repeated: self.call_repeated.load(Ordering::Relaxed),
+            call_abandoned: self.call_abandoned.load(Ordering::Relaxed),
             circuit_open: self.circuit_open.load(Ordering::Relaxed),
         }
     }

@@ -80,7 +80,7 @@ impl HttpCall {
     /// manual's five rules.
     ///
     /// That handler can still read an [unchecked](crate::dynamodb::Table::unchecked) table for data that decides nothing, such as an
-    /// address, or to withdraw its call by returning `None`. Such a read can be out of date, and guards no write of `then`. So read the
+    /// address, or to [withdraw](Self::withdraw_if) its call. Such a read can be out of date, and guards no write of `then`. So read the
     /// item again with the `Reads` that `then` gets.
     ///
     /// Write it as `async move |response, reads| …`. A clone of it can run again, so it must only return effects. An error retries or quarantines the event, but
@@ -143,6 +143,19 @@ impl HttpCall {
             Mistake::CallSettingIgnored
                 .report("a second .check_response(…) replaces the first; make all checks in one closure");
         }
+        self
+    }
+
+    /// Withdraws the call if `is_unwanted`, such as the charge of an invoice that has been paid by hand.
+    ///
+    /// If no request can have left, the event is recorded without any effect. Otherwise, the call is finished as if it were wanted, so
+    /// that [`then`](Self::then) can undo it: the stored request is sent again with its key. A withdrawn call never starts anew. Each
+    /// `withdraw_if` adds a reason.
+    ///
+    /// The call is blocked if it has no `then`, or if it has [`OnUnknown::SendAgain`]. To forget such a call, return
+    /// [`Effects::abandon_call`] instead. If the path has data that can be erased, name the [`operation`](Self::operation).
+    pub fn withdraw_if(mut self, is_unwanted: bool) -> Self {
+        self.plan.withdraw_if(is_unwanted);
         self
     }
 

@@ -11,6 +11,7 @@ use super::{HttpCall, Provider, TransportError};
 use crate::call::pending::PendingCall;
 use crate::call::{CallResult, CallSender, Idempotency, Plan};
 use crate::dynamodb::Database;
+use crate::effect::error::HandlerError;
 use crate::engine::{RecordTrace, Verdict};
 use crate::support::mistakes::Mistake;
 use crate::time::Deadline;
@@ -32,10 +33,13 @@ impl<'a> HttpSender<'a> {
         database: &'a Database,
         trace: &'a RecordTrace,
     ) -> Result<Self, String> {
-        let request = call.plan.request.build(&provider.url)?;
-        call.plan.request.report_secrets(&request);
+        // A withdrawn call sends only the stored request, and the data for a new one can have been erased.
+        if !call.plan.is_withdrawn() {
+            let request = call.plan.request.build(&provider.url)?;
+            call.plan.request.report_secrets(&request);
+            report_own_key(&call.plan, request.headers());
+        }
         call.report_unreachable_statuses();
-        report_own_key(&call.plan, request.headers());
         Ok(Self { call, provider, database, trace, credentials: HeaderMap::new(), secret_query: Vec::new() })
     }
 
@@ -75,12 +79,13 @@ fn set_parameter(url: &mut Url, name: &str, value: &str) {
 
 impl CallSender for HttpSender<'_> {
     async fn authorize(&mut self) -> Result<(), Verdict> {
+        let note = |error: &HandlerError| self.trace.note_error(error, self.database.now());
         if let Some(credentials) = &self.provider.credentials {
-            self.credentials = credentials().await?;
+            self.credentials = credentials().await.inspect_err(note)?;
             report_own_key(&self.call.plan, &self.credentials);
         }
         for (name, value) in &self.provider.secret_query {
-            self.secret_query.push((name, value().await?));
+            self.secret_query.push((name, value().await.inspect_err(note)?));
         }
         Ok(())
     }

@@ -25,6 +25,8 @@ pub struct Transaction {
     pub(super) request: Option<IdempotentRequest>,
     /// The commit reports that, because a transaction can be built outside of any request.
     pub(super) has_second_key: bool,
+    /// The commit reports that too, unless the mistake is allowed.
+    pub(super) abandons_call: bool,
     pub(super) is_safe_to_repeat: bool,
     /// Whether the inbox row stores the ids of the emitted events, so that a repeat with `IdempotentRequest::once` can return them.
     pub(super) stores_result: bool,
@@ -37,7 +39,7 @@ impl Transaction {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.actions.is_empty() && self.outgoing.is_empty() && self.request.is_none()
+        self.actions.is_empty() && self.outgoing.is_empty() && self.request.is_none() && !self.abandons_call
     }
 
     /// Reports a key in a transaction that a closure has returned.
@@ -150,7 +152,8 @@ impl Transaction {
 /// [`apply_or`](Effects::apply_or) says.
 #[cfg(feature = "consumer")]
 impl From<Effects> for Transaction {
-    fn from(Effects { actions, outgoing, .. }: Effects) -> Self {
-        Self { actions, outgoing, ..Self::default() }
+    fn from(Effects { actions, outgoing, abandons_call, .. }: Effects) -> Self {
+        let abandons_call = abandons_call && !Mistake::ArgumentIgnored.is_allowed();
+        Self { actions, outgoing, abandons_call, ..Self::default() }
     }
 }

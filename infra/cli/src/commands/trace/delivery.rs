@@ -62,6 +62,7 @@ impl Delivery<'_> {
     /// Returns the steps that complete the stored ones.
     pub(super) async fn complete(self, stored: &[Step]) -> Vec<Step> {
         let mut steps = Vec::from_iter(self.retries(stored).await);
+        steps.extend(self.abandoned_call(stored).await);
         if stored.iter().any(|step| step.what == What::Unread) {
             return steps;
         }
@@ -100,6 +101,21 @@ impl Delivery<'_> {
         let attempts = logs::failed_attempts(&aws, self.consumer, &self.lead.id, written_at..=applied_at).await;
         aws.gaps.all().into_iter().for_each(|gap| self.aws.gaps.add_expected(gap));
         self.failed_earlier(&attempts)
+    }
+
+    /// Finds the call that the handler has abandoned instead of finishing it. Only the log remembers that.
+    async fn abandoned_call(&self, stored: &[Step]) -> Option<Step> {
+        self.consumer.setting(Setting::PendingCallsTable)?;
+        let (who, at) = (self.consumer.owner(), stored.iter().find(|step| step.what == What::Applied)?.at?);
+        if at - self.lead.written_at().unwrap_or_default() < SHORTEST_RETRY_MILLIS {
+            return None;
+        }
+        let found = logs::has_abandoned_call(&self.aws.without_gaps(), self.consumer, &self.lead.id, at).await;
+        let unknown = |failure| {
+            self.aws.gaps.add_expected(format!("{failure}; it is not known whether {who} has abandoned a call"))
+        };
+        let detail = "the handler has given up its call, which the provider may have carried out";
+        found.map_err(unknown).ok()?.then(|| Step::new(Some(at), who, What::CallAbandoned, detail))
     }
 
     /// Returns the step of a state. `is_stored` says that the consumer's tables already show a result.

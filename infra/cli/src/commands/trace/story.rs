@@ -158,6 +158,7 @@ pub(crate) enum What {
     Published,
     NotPublished,
     Call,
+    CallAbandoned,
     Applied,
     /// The consumer drops the event because of its timer.
     Cancelled,
@@ -212,6 +213,7 @@ impl What {
             Self::Published => "published",
             Self::NotPublished => "not published",
             Self::Call => "HTTP call",
+            Self::CallAbandoned => "call abandoned",
             Self::Applied => "applied",
             Self::Cancelled => "cancelled",
             Self::Failed => "failed",

@@ -99,7 +99,7 @@ fn step(event: &Event, step: &Step, axis: &Axis, scope: &Options, allow_writes: 
         What::Written | What::Published | What::Call => Tone::Info,
         What::Failed | What::FailedEarlier | What::Doubtful | What::Unread => Tone::Warning,
         What::Quarantined | What::NotPublished | What::Paused | What::LostInRestore | What::Unsubscribed => Tone::Bad,
-        What::Cancelled | What::Discarded | What::Action(_) | What::NoRecord => Tone::Neutral,
+        What::Cancelled | What::CallAbandoned | What::Discarded | What::Action(_) | What::NoRecord => Tone::Neutral,
     };
     let from = axis.position(event.written_at().unwrap_or(axis.start));
     html! {

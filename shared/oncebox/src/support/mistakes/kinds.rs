@@ -122,9 +122,11 @@ mistakes! {
 
     // Calls.
     SecretInHeader = "secret-in-header", Stop,
-        "Return the header from the provider's .credentials(…), whose headers are never stored.";
+        "Return the header from the provider's .credentials(…), whose headers are never stored. If it has no secret, name it in \
+         the request's .not_secret(…).";
     SecretInQuery = "secret-in-query", Stop,
-        "Add the parameter with the provider's .secret_query(…), which is never stored.";
+        "Add the parameter with the provider's .secret_query(…), which is never stored. If it has no secret, name it in the \
+         request's .not_secret(…).";
     HeaderNotKept = "header-not-kept", Stop,
         "Name the header in .keep_headers([…]) of the call, which keeps up to 8 headers with 8 KiB in all.";
     BodyCut = "body-cut", Stop,
