@@ -16,7 +16,9 @@
 //! | `process`, `network` | one run of the library, and the faults of its requests |
 //! | `code`, `operator` | the user's consumer, and what the command-line tool does |
 //! | `timers` | the histories of a timer, with their own state, steps and rule |
-//! | `claims` | two consumers of a timer's event beside a cancel or a move, whose requests take turns in every order |
+//! | `claims` | two consumers of a timer's event beside a cancel or a move |
+//! | `endings` | a call that is withdrawn or abandoned, beside a copy and a route or an operator |
+//! | `turns` | every order of the requests of those two |
 //! | `overlap` | two deliveries, or two calls of an API, whose requests take turns in every order |
 //! | `mutants` | mistakes that the exploration must find |
 //! | `words` | histories as text |
@@ -33,7 +35,7 @@
 //! * States count as equal if they differ only in generated ids, error texts, or times that no wait separates. They are
 //!   compared by a hash of 64 bits.
 //! * With timers, one process can be paused besides the late request. The event of a timer is delivered at once, twice,
-//!   and without faults, except in `claims`. There, processes are interrupted up to twice, and one transaction can be stopped by
+//!   and without faults, except in `claims`. There and in `endings`, processes are interrupted up to twice, and one transaction can be stopped by
 //!   a crash, lose its response, or have an item that is applied late.
 //! * The relay and the tool's own code do not run, and a producer runs only with timers or as a router. The operator's
 //!   steps call the library as the tool does.
@@ -46,6 +48,7 @@
 mod claims;
 mod code;
 mod discard;
+mod endings;
 mod message;
 mod metrics;
 mod mutants;
@@ -61,6 +64,7 @@ mod scenario;
 mod search;
 mod step;
 mod timers;
+mod turns;
 mod words;
 mod world;
 

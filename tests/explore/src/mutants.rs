@@ -32,6 +32,12 @@ pub enum Mutant {
     BlindRepeat,
     /// A handler sets its timer again even if another commit has set it.
     ReplacesNewer,
+    /// A handler cancels its timer even if another commit has set it.
+    CancelsNewer,
+    /// A withdrawn call is stored again although its row has ended.
+    WithdrawnStartsAnew,
+    /// The effects that abandon a call depend on neither the inbox nor that call.
+    AbandonsBlindly,
     /// A fired row keeps the attributes by which a run recognises a waiting one.
     FiredRowWaits,
     /// A commit has neither guards nor checks for what its handler has read.
@@ -83,6 +89,9 @@ impl Mutant {
             | Self::NoMark
             | Self::BlindRepeat
             | Self::ReplacesNewer
+            | Self::CancelsNewer
+            | Self::WithdrawnStartsAnew
+            | Self::AbandonsBlindly
             | Self::FiredRowWaits
             | Self::NoGuards
             | Self::NoStops

@@ -1,7 +1,7 @@
 //! The rules, and the documented limits that are their only exceptions.
 //!
 //! 1. No effect is committed twice, and no call is carried out twice. Order is kept where it is promised.
-//! 2. Committed effects belong to the operation that was carried out.
+//! 2. Committed effects belong to the operation that was carried out. `endings` checks this for a call that the handler ends.
 //! 3. Every verdict, error, dry run and count is true, and what an operator has removed stays removed.
 //! 4. If the faults end, the documented steps finish the event. `recovery` takes these steps.
 //! 5. A timer fires once, never early, and never after its cancel was committed. `timers` checks this. Its consumers all apply its
@@ -36,6 +36,8 @@ pub enum Breach {
     NotSerial,
     /// A provider carries out two calls for one event.
     CalledTwice,
+    /// A call starts anew although its handler has withdrawn or abandoned it.
+    UnwantedCallStarted,
     /// An event is emitted again after a restore.
     EmittedTwice,
     /// An effect is committed out of the promised order.

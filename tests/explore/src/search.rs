@@ -16,7 +16,7 @@ use crate::recovery::{self, Next};
 use crate::rules::{Breach, Finding, Judge, Limit};
 use crate::scenario::Scenario;
 use crate::step::{Cause, Model, State, Transition};
-use crate::{claims, discard, metrics, overlap, timers, words};
+use crate::{claims, discard, endings, metrics, overlap, timers, turns, words};
 
 /// Which histories to explore.
 #[derive(Debug, Clone)]
@@ -63,12 +63,13 @@ pub struct Violation {
     pub steps: Vec<String>,
 }
 
-/// A scenario of one of the four searches.
+/// A scenario of one of the searches.
 enum Kind {
     Timer(timers::Scenario),
     Event(Scenario),
     Overlap(overlap::Scenario),
     Claim(claims::Scenario),
+    Ending(endings::Scenario),
 }
 
 /// Explores every history within `bounds` on all cores. `progress` gets the name and the result of each scenario.
@@ -78,8 +79,10 @@ pub fn explore(bounds: &Bounds, progress: impl Fn(&str, &Report) + Sync) -> Repo
     let of_events = Scenario::all().into_iter().map(|scenario| Scenario { mutant: bounds.mutant, ..scenario });
     let scenarios = of_timers.chain(of_events.map(|one| (one.to_string(), Kind::Event(one))));
     let overlaps = overlap::Scenario::all(bounds.mutant).into_iter().map(|one| (one.to_string(), Kind::Overlap(one)));
-    let claims = claims::Scenario::all(bounds.mutant).into_iter().map(|one| (one.to_string(), Kind::Claim(one)));
-    let scenarios = scenarios.chain(overlaps).chain(claims).filter(|(name, _)| name.contains(&bounds.only));
+    let claims = claims::Scenario::all().into_iter().map(|one| (one.to_string(), Kind::Claim(one)));
+    let endings = endings::Scenario::all().into_iter().map(|one| (one.to_string(), Kind::Ending(one)));
+    let scenarios =
+        scenarios.chain(overlaps).chain(claims).chain(endings).filter(|(name, _)| name.contains(&bounds.only));
     let (scenarios, total) = (Mutex::new(scenarios), Mutex::new(Report::default()));
     let next = || scenarios.lock().unwrap().next();
     let work = || {
@@ -88,7 +91,8 @@ pub fn explore(bounds: &Bounds, progress: impl Fn(&str, &Report) + Sync) -> Repo
                 Kind::Timer(scenario) => timers::explore(&scenario, bounds),
                 Kind::Event(scenario) => Search::new(&scenario).run(bounds),
                 Kind::Overlap(scenario) => overlap::explore(&scenario, bounds),
-                Kind::Claim(scenario) => claims::explore(&scenario, bounds),
+                Kind::Claim(scenario) => turns::explore(&scenario, bounds),
+                Kind::Ending(scenario) => turns::explore(&scenario, bounds),
             };
             progress(&name, &report);
             total.lock().unwrap().add(report);

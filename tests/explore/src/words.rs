@@ -23,6 +23,7 @@ impl Display for Violation {
             Breach::WrongSum => (1, "an item does not have the sum of its additions"),
             Breach::NotSerial => (1, "handlers have not run as if one at a time"),
             Breach::CalledTwice => (1, "two calls are carried out for one event"),
+            Breach::UnwantedCallStarted => (1, "a call starts anew that its handler has ended"),
             Breach::EmittedTwice => (1, "an event is emitted again after a restore"),
             Breach::OutOfOrder => (1, "the order is not kept"),
             Breach::WronglyBooked => (2, "the effects are not those of the call that was carried out"),

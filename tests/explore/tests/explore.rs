@@ -73,10 +73,28 @@ fn each_mistake_of_a_claim_is_found() {
         (Mutant::NoMark, 1, cancel, Breach::TimerLost),
         (Mutant::BlindRepeat, 2, "Call that sets it again, beside a cancel", Breach::AppliedAfterCancel),
         (Mutant::ReplacesNewer, 2, "Call that sets it again, beside a move into", Breach::AppliedAfterCancel),
+        (Mutant::CancelsNewer, 2, "Call that cancels it, beside a move into", Breach::TimerLost),
         (Mutant::FiredRowWaits, 2, run_too, Breach::FiredTwice),
     ] {
         let found = run(depth, only, Some(mutant)).violations;
         assert!(found.iter().any(|one| one.breach == breach), "{mutant:?}: {found:#?}");
+    }
+}
+
+#[test]
+fn a_timers_handler_cancels_no_newer_timer() {
+    assert_clean(&run(2, "Call that cancels it, beside a move into", None));
+}
+
+#[test]
+fn each_mistake_of_a_withdrawn_or_abandoned_call_is_found() {
+    for (mutant, only, breach) in [
+        (Mutant::WithdrawnStartsAnew, "withdrawn after a lost request", Breach::UnwantedCallStarted),
+        (Mutant::NoGuards, "withdrawn, beside a copy and a reopening", Breach::NotSerial),
+        (Mutant::NoGuards, "abandoned after a lost response, beside a copy and a reopening", Breach::NotSerial),
+        (Mutant::AbandonsBlindly, "abandoned, beside a copy and a payment", Breach::CommittedTwice),
+    ] {
+        assert_found(mutant, 2, only, breach, &[Cause::Overlap]);
     }
 }
 

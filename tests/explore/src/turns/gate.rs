@@ -10,8 +10,8 @@ use oncebox_testing::hook::Hook;
 use oncebox_testing::{MemoryStore, Operation};
 use tokio::sync::oneshot;
 
-use super::story::{Flaw, TIMERS};
-use crate::world::PENDING_CALLS;
+use crate::mutants::Mutant;
+use crate::world::{PENDING_CALLS, TIMERS};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
@@ -21,6 +21,9 @@ pub(super) enum Fault {
     /// The transaction commits, but reads find the old item of the action at this position until it is applied.
     Unapplied(usize),
 }
+
+/// Adds a mutant's mistake to a transaction.
+pub(super) type Weaken = fn(Mutant, &mut Vec<TransactWriteItem>);
 
 /// The table and the key of an item.
 type Address = (String, Item);
@@ -51,7 +54,7 @@ pub(super) struct Gate {
     pub(super) process: usize,
     pub(super) store: MemoryStore,
     pub(super) requests: Option<Requests>,
-    pub(super) flaw: Option<Flaw>,
+    pub(super) mutant: Option<(Mutant, Weaken)>,
 }
 
 impl Requests {
@@ -148,7 +151,7 @@ impl Hook for Gate {
         mut actions: Vec<TransactWriteItem>,
         token: &'a str,
     ) -> BoxFuture<'a, Result<(), WriteError>> {
-        self.flaw.into_iter().for_each(|flaw| flaw.weaken(&mut actions));
+        self.mutant.into_iter().for_each(|(mutant, weaken)| weaken(mutant, &mut actions));
         Box::pin(async move {
             let tables = Vec::from_iter(actions.iter().map(|action| address(action).0));
             match self.wait(actions.clone(), format!("commits to {}", tables.join(", "))).await {
