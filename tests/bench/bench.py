@@ -34,11 +34,12 @@ BATCHES = (("consumer", 10, ""), ("consumer", 100, ""), ("consumer", 1000, ""), 
 # The work of the programs in `usual/`, with its size in bytes or rows.
 USUAL = {("route", 1, "1 KB"): 1000, ("route", 1, "1 KB, repeated"): 1000, ("route", 1, "200 KB"): 200_000,
          ("route", 1, "200 KB, repeated"): 200_000, ("put", 10, "1 KB"): 1000, ("put", 10, "100 KB"): 100_000,
-         ("list", 10, "100 rows"): 100}
+         ("list", 10, "100 rows"): 100, ("call", 10, ""): None}
 BATCHES += tuple(USUAL)
-# With order-api, the functions share their build of the AWS SDK with the examples.
-PACKAGES = ("-p", "billing", "-p", "outbox-relay", "-p", "order-api", "--bin", "billing", "--bin", "outbox-relay")
-USUAL_PROGRAM = ("-p", "oncebox-bench", "--example", "oncebox-usual")
+# With order-api and calls, as in a deployment, the functions share their build of the AWS SDK with the examples.
+CALLS = ("--features", "oncebox/http")
+PACKAGES = ("-p", "billing", "-p", "outbox-relay", "-p", "order-api", "--bin", "billing", "--bin", "outbox-relay", *CALLS)
+USUAL_PROGRAM = ("-p", "oncebox-bench", "--example", "oncebox-usual", *CALLS)
 LATENCY_MS = 5
 # A batch with the milliseconds per AWS call. The largest one shows only rate and memory.
 WORKS = [(*batch, latency) for latency in (0, LATENCY_MS) for batch in BATCHES if latency or batch[1] < 1000]
@@ -126,6 +127,8 @@ def build_commit(ref: str) -> Path:
     with tempfile.TemporaryDirectory() as source:
         git("worktree", "add", "--detach", source, commit)
         try:
+            # Both versions run the same program, which can have more kinds of work by now.
+            shutil.copytree(HERE / "usual", Path(source, "tests", "bench", "usual"), dirs_exist_ok=True)
             build(Path(source), target, *PACKAGES)
             build(Path(source), target, *USUAL_PROGRAM)
             shutil.copytree(Path(source) / "events" / "samples", folder, dirs_exist_ok=True)

@@ -5,7 +5,7 @@ from typing import NamedTuple
 # Redelivered messages have no limit here, because the hand-written consumer does no extra work for them.
 TO_HAND_WRITTEN = {"consumer, 10": 1.4, "consumer, 100": 1.4, "consumer, 100, one item": 0.5, "relay, 100": 1.1,
                    "route, 1 KB": 1.4, "route, 1 KB, repeated": 1.4, "route, 200 KB": 2, "route, 200 KB, repeated": 2,
-                   "put, 10, 1 KB": 1.4, "put, 10, 100 KB": 2, "list, 10, 100 rows": 1.5}
+                   "put, 10, 1 KB": 1.4, "put, 10, 100 KB": 2, "list, 10, 100 rows": 1.5, "call, 10": 1.25}
 # The limit of every row, relative to the commit in BASE.
 TO_BASE = 1.05
 

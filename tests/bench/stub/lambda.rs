@@ -9,6 +9,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, thread};
 
 use crate::http::{self, Request, Response};
+use crate::usual::Usual;
 use crate::work::{Payload, Work};
 use crate::{Figures, Options, Program, settings};
 
@@ -71,6 +72,9 @@ impl Contestant {
         let (executable, arguments) = program.command.split_first().ok_or("the command is missing")?;
         let mut command = Command::new(executable);
         command.args(arguments).envs(settings::all(port)).stdin(Stdio::null()).stdout(Stdio::null());
+        if matches!(options.usual, Some(Usual::Call(()))) {
+            command.envs(settings::of_calls(port));
+        }
         if std::env::var_os("LOG").is_none() {
             command.stderr(Stdio::null());
         }

@@ -4,6 +4,7 @@ pub(crate) const ACCOUNTS: &str = "accounts";
 pub(crate) const BOOKINGS: &str = "bookings";
 pub(crate) const INBOX: &str = "inbox";
 pub(crate) const OUTBOX: &str = "outbox";
+pub(crate) const PENDING_CALLS: &str = "pending-calls";
 const TOPIC: &str = "arn:aws:sns:us-east-1:123456789012:orders";
 
 /// Every variable with its value, for services on this port.
@@ -34,4 +35,9 @@ pub(crate) fn all(port: u16) -> Vec<(&'static str, String)> {
         ("AWS_ENDPOINT_URL", format!("http://127.0.0.1:{port}")),
     ];
     text.map(|(name, value)| (name, value.to_owned())).into_iter().chain(made).collect()
+}
+
+/// What a contestant with calls needs too. With a table of pending calls, any other consumer would read it for each event.
+pub(crate) fn of_calls(port: u16) -> [(&'static str, String); 2] {
+    [("PENDING_CALLS_TABLE", PENDING_CALLS.to_owned()), ("BANK_URL", format!("http://127.0.0.1:{port}"))]
 }

@@ -47,6 +47,7 @@ fn both_contestants_do_the_usual_work_with_the_same_requests() {
         ("route", Usual::Route(1000), "http-post-order.json", true, 1.0),
         ("put", Usual::Put(1000), CONSUMER, false, 2.0),
         ("list", Usual::List(100), CONSUMER, false, 4.0),
+        ("call", Usual::Call(()), CONSUMER, false, 3.0),
     ] {
         let command = |name| vec![folder.join(name).to_str().unwrap().to_owned(), work.to_owned()];
         let contestants = ["hand-written-usual", "oncebox-usual"]

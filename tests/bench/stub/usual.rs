@@ -24,6 +24,8 @@ pub(crate) enum Usual {
     Put(usize),
     /// Events for lists of so many rows.
     List(usize),
+    /// Events that each make a call.
+    Call(()),
 }
 
 impl Usual {
@@ -41,7 +43,7 @@ impl Usual {
     pub(crate) fn account(self) -> String {
         let mut item = json!({"account_id": {"S": ACCOUNT}, "balance_cents": {"N": "0"}});
         match self {
-            Self::Route(_) => {}
+            Self::Route(_) | Self::Call(()) => {}
             Self::Put(bytes) => {
                 let line = |sku, title| json!({"M": {"sku": {"S": sku}, "title": {"S": title}, "quantity": {"N": "2"}, "price_cents": {"N": "225"}}});
                 item["lines"] = json!({"L": lines(bytes, line)});

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 
 use crate::Options;
 use crate::http::Request;
-use crate::settings::{ACCOUNTS, BOOKINGS, INBOX, OUTBOX};
-use crate::usual::{ACCOUNT, AMOUNT};
+use crate::settings::{ACCOUNTS, BOOKINGS, INBOX, OUTBOX, PENDING_CALLS};
+use crate::usual::{ACCOUNT, AMOUNT, Usual};
 
 /// The samples have no times, so that they do not age. A real SQS record has both, and a contestant must read them.
 const SQS_TIMES: [(&str, &str); 2] =
@@ -141,12 +141,32 @@ pub(crate) struct Work {
     repeats_request: bool,
     /// The inbox row of the request that is repeated.
     first_row: Option<Value>,
+    /// `None` unless each event makes a call.
+    calls: Option<Calls>,
+}
+
+/// How many calls wait for each step: to be stored, to be sent, and to be deleted.
+#[derive(Debug, Default)]
+struct Calls([u32; 3]);
+
+impl Calls {
+    const STORE: usize = 0;
+    const SEND: usize = 1;
+    const DELETE: usize = 2;
+
+    fn take(&mut self, step: usize) -> Result<(), String> {
+        self.0[step] =
+            self.0[step].checked_sub(1).ok_or("it did not store, send and delete a call once, in that order")?;
+        self.0.get_mut(step + 1).into_iter().for_each(|next| *next += 1);
+        Ok(())
+    }
 }
 
 impl Work {
     pub(crate) fn of(options: &Options) -> Self {
         let stored = options.usual.map(|usual| [usual.account(), usual.rows()]);
-        Self { repeats_request: options.redelivered && stored.is_some(), stored, ..Self::default() }
+        let calls = matches!(options.usual, Some(Usual::Call(()))).then(Calls::default);
+        Self { repeats_request: options.redelivered && stored.is_some(), stored, calls, ..Self::default() }
     }
 
     /// Returns the payload of the next invocation.
@@ -176,6 +196,7 @@ impl Work {
             let data = &event(&record)?["data"];
             let account = data["account_id"].as_str().unwrap_or_default().to_owned();
             self.charges.entry(account).or_insert((data["amount_cents"].as_i64().unwrap_or_default(), 0)).1 += 1;
+            self.calls.iter_mut().for_each(|calls| calls.0[Calls::STORE] += 1);
         }
         Ok(text)
     }
@@ -192,6 +213,9 @@ impl Work {
                 rows.len(),
             ));
         }
+        if self.calls.as_ref().is_some_and(|calls| calls.0 != [0; 3]) {
+            return Err("it responded before its calls were done".to_owned());
+        }
         let response: Value = serde_json::from_slice(response).unwrap_or_default();
         let is_placed =
             response["statusCode"] == 200 && response["body"].as_str().is_some_and(|body| body.contains("lines"));
@@ -203,6 +227,9 @@ impl Work {
 
     /// Applies an AWS call and returns the response's body.
     pub(crate) fn call(&mut self, request: &Request) -> Result<String, String> {
+        if let Some(calls) = self.calls.as_mut().filter(|_| request.path == "/charges") {
+            return calls.take(Calls::SEND).map(|()| r#"{"status": "succeeded"}"#.to_owned());
+        }
         if request.target.is_empty() {
             return self.publish(&request.body);
         }
@@ -230,7 +257,9 @@ impl Work {
             "TransactWriteItems" if self.is_repeated(&body) => {}
             "TransactWriteItems" => {
                 let actions = body["TransactItems"].as_array().into_iter().flatten();
-                for write in actions.filter_map(Value::as_object).flat_map(|action| action.values()) {
+                for (_, write) in
+                    actions.filter_map(Value::as_object).flatten().filter(|(kind, _)| *kind != "ConditionCheck")
+                {
                     self.write(write)?;
                 }
             }
@@ -268,6 +297,9 @@ impl Work {
     /// Applies a put or an update: a charge, or the record that makes a second charge fail.
     fn write(&mut self, write: &Value) -> Result<(), String> {
         let condition = write["ConditionExpression"].as_str().unwrap_or_default();
+        if let Some(calls) = self.calls.as_mut().filter(|_| write["TableName"] == PENDING_CALLS) {
+            return calls.take(if write.get("Item").is_some() { Calls::STORE } else { Calls::DELETE });
+        }
         if write["TableName"] != ACCOUNTS {
             self.unrecorded -= i32::from(write["TableName"] != BOOKINGS && condition.contains("attribute_not_exists"));
             self.first_row = write.get("Item").filter(|_| self.repeats_request).cloned();

@@ -41,3 +41,10 @@ pub(crate) struct Booking {
 pub(crate) fn has_room(bookings: &[Booking]) -> bool {
     bookings.iter().map(|booking| booking.amount_cents).sum::<i64>() < 1_000_000
 }
+
+/// The body of a call.
+#[derive(Serialize)]
+pub(crate) struct Charge<'a> {
+    pub(crate) account_id: &'a str,
+    pub(crate) amount_cents: i64,
+}

@@ -8,16 +8,20 @@ mod queue;
 #[path = "../hand_written/setup.rs"]
 mod setup;
 
+use std::time::Duration;
+
 use aws_sdk_dynamodb::Client;
-use aws_sdk_dynamodb::types::AttributeValue::{L, M, N, S};
+use aws_sdk_dynamodb::types::AttributeValue::{B, L, M, N, S};
 use aws_sdk_dynamodb::types::builders::UpdateBuilder;
-use aws_sdk_dynamodb::types::{AttributeValue, Get, Put, TransactGetItem, TransactWriteItem, Update};
+use aws_sdk_dynamodb::types::{
+    AttributeValue, ConditionCheck, Delete, Get, Put, TransactGetItem, TransactWriteItem, Update,
+};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
-use data::{Account, Booking, Order, Placed, has_room};
+use data::{Account, Booking, Charge, Order, Placed, has_room};
 use inbox::Item;
 use lambda_runtime::Error;
 use queue::Event;
@@ -34,6 +38,16 @@ async fn main() -> Result<(), Error> {
             lambda_http::run(Router::new().route("/orders", post(route)).with_state::<()>(client)).await
         }
         Some("put") => queue::serve(&async |body: &str| charge(&client, body).await).await,
+        Some("call") => {
+            // Like oncebox, it opens a connection for each call, because one that Lambda has frozen is often dead.
+            let http = reqwest::Client::builder()
+                .no_proxy()
+                .pool_max_idle_per_host(0)
+                .timeout(Duration::from_secs(10))
+                .build()?;
+            let url: reqwest::Url = format!("{}/charges", std::env::var("BANK_URL")?).parse()?;
+            queue::serve(&async |body: &str| call(&client, http.post(url.clone()), body).await).await
+        }
         _ => queue::serve(&async |body: &str| book(&client, body).await).await,
     }
 }
@@ -75,6 +89,44 @@ async fn charge(client: &Client, body: &str) -> Result<(), Error> {
         .expression_attribute_values(":old", take(&mut stored, "balance_cents")?)
         .expression_attribute_values(":lines", take(&mut stored, "lines")?);
     let (key, writes) = (format!("billing#{source}#{id}"), [TransactWriteItem::builder().update(charge.build()?)]);
+    inbox::commit(client, key, body.as_bytes(), ("event_type", event_type), writes).await.map(drop)
+}
+
+async fn call(client: &Client, request: reqwest::RequestBuilder, body: &str) -> Result<(), Error> {
+    let Event { id, source, event_type, data } = serde_json::from_str(body)?;
+    #[allow(clippy::disallowed_methods, reason = "there are no ids to inject")]
+    let (key, lease) = (format!("billing#{source}#{id}"), uuid::Uuid::now_v7().to_string());
+    let charge = serde_json::to_vec(&Charge { account_id: &data.account_id, amount_cents: data.amount_cents })?;
+    let is_new = ConditionCheck::builder()
+        .table_name("inbox")
+        .key("pk", S(key.clone()))
+        .condition_expression("attribute_not_exists(pk)");
+    let store = Put::builder()
+        .table_name("pending-calls")
+        .item("pk", S(key.clone()))
+        .item("lease", S(lease.clone()))
+        .item("body", B(charge.clone().into()))
+        .condition_expression("attribute_not_exists(pk)");
+    client
+        .transact_write_items()
+        .transact_items(TransactWriteItem::builder().condition_check(is_new.build()?).build())
+        .transact_items(TransactWriteItem::builder().put(store.build()?).build())
+        .send()
+        .await?;
+
+    let request = request.header("idempotency-key", &lease).header("content-type", "application/json").body(charge);
+    request.send().await?.error_for_status()?.bytes().await?;
+
+    let debit = update(&data.account_id)
+        .update_expression("ADD balance_cents :delta")
+        .expression_attribute_values(":delta", N((-data.amount_cents).to_string()));
+    let end = Delete::builder()
+        .table_name("pending-calls")
+        .key("pk", S(key.clone()))
+        .condition_expression("lease = :lease")
+        .expression_attribute_values(":lease", S(lease));
+    let writes =
+        [TransactWriteItem::builder().update(debit.build()?), TransactWriteItem::builder().delete(end.build()?)];
     inbox::commit(client, key, body.as_bytes(), ("event_type", event_type), writes).await.map(drop)
 }
 

@@ -1,12 +1,14 @@
-//! The code that users write most, with oncebox. The argument chooses `route`, `put` or `list`.
+//! The code that users write most, with oncebox. The argument chooses `route`, `put`, `call` or `list`.
 
 mod data;
+
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Json, State};
 use axum::response::Response;
 use axum::routing::post;
-use data::{Account, Booking, Order, Placed, has_room};
+use data::{Account, Booking, Charge, Order, Placed, has_room};
 use oncebox::prelude::*;
 use order_events::OrderPlaced;
 
@@ -17,6 +19,7 @@ fn main() {
     match std::env::args().nth(1).as_deref() {
         Some("route") => oncebox::run(api),
         Some("put") => oncebox::run(item_consumer),
+        Some("call") => oncebox::run(call_consumer),
         _ => oncebox::run(list_consumer),
     }
 }
@@ -31,6 +34,10 @@ fn api(env: &Env) -> impl Function {
 
 fn item_consumer(env: &Env) -> impl Function {
     env.consumer("billing", accounts(env)).on(charge)
+}
+
+fn call_consumer(env: &Env) -> impl Function {
+    env.consumer("billing", accounts(env)).http(env.provider("BANK")).on(call)
 }
 
 fn list_consumer(env: &Env) -> impl Function {
@@ -52,6 +59,15 @@ async fn charge(event: Message<OrderPlaced>, reads: Reads, accounts: Table) -> R
     let mut account = found.ok_or_else(|| HandlerError::permanent("the account does not exist"))?;
     account.balance_cents -= event.line.amount_cents.cast_signed();
     Ok(Effects::new().apply(accounts.put(&account)))
+}
+
+async fn call(event: Message<OrderPlaced>, accounts: Table) -> Result<HttpCall, HandlerError> {
+    let charge = Charge { account_id: &event.line.account_id, amount_cents: event.line.amount_cents.cast_signed() };
+    let call = HttpCall::idempotent(Request::post("/charges").json(&charge)?, Duration::from_hours(24));
+    Ok(call.then(async move |_, _| {
+        let line = &event.line;
+        Ok(Effects::new().apply(accounts.item(&line.account_id).subtract("balance_cents", line.amount_cents)))
+    }))
 }
 
 async fn book(
