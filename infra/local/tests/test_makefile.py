@@ -4,6 +4,7 @@ import os
 import re
 import subprocess
 import tempfile
+import tomllib
 import unittest
 from pathlib import Path, PurePosixPath
 
@@ -93,6 +94,36 @@ class Makefile(unittest.TestCase):
 
     def test_help_begins_with_daily_work(self):
         self.assertEqual(next(iter(groups().values())), ["demo", "quick", "test", "fmt", "lint"])
+
+
+def is_quick(file, name):
+    """Returns whether `make test` runs the test with this name, whose file is in tests/."""
+    [suites] = re.findall(r"(?m)^SUITES := (.*)", MAKEFILE)
+    [slow] = re.findall(r"(?m)^SLOW := (.*)", MAKEFILE)
+    roots = {PurePosixPath(each["path"]).parent: each["name"] for each in tomllib.loads((ROOT / "tests/Cargo.toml").read_text())["test"]}
+    path = PurePosixPath(file)
+    suite = next((roots[folder] for folder in path.parents if folder in roots), None)
+    is_test = re.search(rf"\n\n(///.*\n)*#\[(tokio::)?test.*\]\n(async )?fn {name}\(", (ROOT / "tests" / file).read_text())
+    return bool(is_test) and suite in suites.split() and slow not in "::".join([*path.parts, name])
+
+
+class Invariants(unittest.TestCase):
+    def test_make_test_runs_a_test_of_each(self):
+        section = (ROOT / "ARCHITECTURE.md").read_text().partition("\n## Invariants")[2].partition("\n## ")[0]
+        invariants = section.split("\n* ")[1:]
+        self.assertGreater(len(invariants), 30)
+        for invariant in invariants:
+            [test] = re.findall(r"Test in `(\S+)`: `(\w+)`", invariant)
+            self.assertTrue(is_quick(*test), f"`make test` does not run {test}; give the invariant a small case")
+
+    def test_a_slow_or_missing_test_and_one_of_another_suite_are_noticed(self):
+        for test in [
+            ("consumer/deliveries/isolation.rs", "slow_every_record_of_the_largest_batch_has_its_own_verdict"),
+            ("consumer/deliveries/isolation.rs", "check_verdicts_of_batch"),
+            ("consumer/puts/law.rs", "a_put_changes_only_what_the_code_has_changed_whoever_wrote_the_item"),
+            ("sim/tests/sim.rs", "the_mistake_of_every_mutant_is_found"),
+        ]:
+            self.assertFalse(is_quick(*test), test)
 
 
 class Isolation(unittest.TestCase):

@@ -14,9 +14,17 @@ use crate::fixture::{RETRY_WINDOW, builder, given, handle, paid, payment, paymen
 
 #[test]
 fn every_record_of_a_batch_has_its_own_verdict() {
+    check_verdicts_of_batch(20);
+}
+
+#[test]
+fn slow_every_record_of_the_largest_batch_has_its_own_verdict() {
+    check_verdicts_of_batch(oncebox_tests::case(1_000, 10_000));
+}
+
+fn check_verdicts_of_batch(records: usize) {
     let kinds =
         [(Pay, "applied"), (FailTemporarily, "transient"), (Panic, "transient"), (FailPermanently, "permanent")];
-    let records = oncebox_tests::case(1_000, 10_000);
     let batch = || kinds.into_iter().cycle().take(records);
     payments()
         .timeout(Duration::from_secs(900))

@@ -213,6 +213,15 @@ fn random_write(table: &Table, rng: &mut Rng) -> Write {
 
 #[test]
 fn any_writes_of_a_folding_table_have_the_result_of_one_after_the_other() {
+    compare_folded_with_single_writes(0..15);
+}
+
+#[test]
+fn slow_many_more_writes_of_a_folding_table_have_that_result() {
+    compare_folded_with_single_writes(15..200);
+}
+
+fn compare_folded_with_single_writes(seeds: std::ops::Range<u64>) {
     let handle = async |event: Message<Payment>, reads: Reads| {
         let (mut rng, table) = (Rng::with_seed(event.account.parse()?), accounts().folding());
         if rng.u8(..3) == 0 {
@@ -223,7 +232,7 @@ fn any_writes_of_a_folding_table_have_the_result_of_one_after_the_other() {
         )
     };
     let (mut folded, mut alone) = (0, 0);
-    for seed in 0..200 {
+    for seed in seeds {
         let events = || (0..8).map(|event| payment(&(seed * 8 + event).to_string(), Pay).id(&event.to_string()));
         let start = || {
             let given = Given::new().table("accounts", ["id"]);

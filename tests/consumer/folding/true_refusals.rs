@@ -99,9 +99,18 @@ async fn transfers_that_lack_funds_do_not_hold_up_their_batch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_thousand_batches_of_random_transfers_need_at_most_four_transactions_for_each_event() {
+async fn random_transfers_need_at_most_four_transactions_for_each_event() {
+    check_random_transfers(0..30).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_a_thousand_batches_of_random_transfers_need_no_more() {
+    check_random_transfers(30..1000).await;
+}
+
+async fn check_random_transfers(seeds: std::ops::Range<u64>) {
     const IDS: [char; 3] = ['A', 'B', 'C'];
-    for seed in 0..1000 {
+    for seed in seeds {
         let mut random = Rng::with_seed(seed);
         let mut balances = IDS.map(|_| random.i64(0..20));
         let bank = Bank::with(&Vec::from_iter(IDS.into_iter().zip(balances.map(Value::from))));

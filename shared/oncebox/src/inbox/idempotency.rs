@@ -33,8 +33,8 @@ const REFUSAL_WINDOW: Duration = Duration::from_secs(3600);
 const NO_REQUEST: &str = "refused";
 /// What a row has instead of a hash of [`Credentials::Password`].
 const NOT_HASHED: &str = "password";
-/// What a row has instead of credentials if it has no response. Version 0.2 would return any stored text as a success, but it
-/// gives no response to a repeat that lacks the credentials.
+/// What a row has instead of credentials if it has no response. No repeat has these credentials, so no reader of the row
+/// takes its stored text for a response.
 const NOT_STORED: &str = "secret";
 
 /// Begins the keys that the code has chosen. No client's name does, because a `%` in it is escaped.
