@@ -115,7 +115,7 @@ impl Scenario {
             store.stream(EFFECTS).iter().filter(|record| record.new_image.as_ref().unwrap().contains_key(name)).count()
         };
         let (all, then) = (store.stream(EFFECTS).len(), commits("then"));
-        let ended_at = store.stream(INBOX).first().map_or(0, |record| record.sequence);
+        let ended_at = store.stream(INBOX).into_iter().next().map(|record| record.sequence).unwrap_or_default();
         let invoice = store.stream(INVOICES).into_iter().rfind(|record| record.sequence < ended_at);
         let was_paid = invoice.and_then(|record| record.new_image?["is_paid"].as_bool().ok().copied());
         let starts = store.stream(PENDING_CALLS).iter().filter(|record| record.old_image.is_none()).count();
