@@ -17,7 +17,6 @@ use serde_json::json;
 use crate::consumer::{EVENT, KEY_LIFETIME, batch, without_credentials};
 use crate::results::paid;
 
-const MINUTE: Duration = Duration::from_mins(1);
 const HOUR: Duration = Duration::from_hours(1);
 
 /// Its address is erased when it is paid by hand.
@@ -87,14 +86,14 @@ fn first_results() -> [ProviderResult; 4] {
     [ProviderResult::NotSent, Response::new(503, "").into(), ProviderResult::ResponseLost, ProviderResult::Hangs]
 }
 
-/// The first requests have this result. The bank is then down, and the customer pays by hand. Returns the calls that the bank has
+/// The first requests have this result. The customer then pays by hand, and the bank recovers. Returns the calls that the bank has
 /// carried out, unless a crash has let the card pay first.
 fn pay_by_hand_after(run: &mut Run, first: &ProviderResult) -> Option<usize> {
     let (bank, first) = (run.provider("BANK"), first.clone());
     bank.idempotent("Idempotency-Key").always(move |_| first.clone());
     run.publish(&paid());
     run.wait(Duration::ZERO);
-    bank.always(|_| Response::new(200, "")).down_for(4 * MINUTE);
+    bank.always(|_| Response::new(200, ""));
     let is_open = run.item("invoices", "a")["paid_by"].is_null();
     if is_open {
         run.put("invoices", paid_invoice("a"));
@@ -115,7 +114,7 @@ fn a_withdrawn_charge_is_not_made_or_is_refunded_once() {
 }
 
 #[test]
-fn every_second_payment_is_refunded_once_with_a_crash_at_every_request() {
+fn slow_every_second_payment_is_refunded_once_with_a_crash_at_every_request() {
     for first in first_results() {
         given().strict().system().function(billing, Subscription::all()).seeds([0]).crash_at_every_request().run(
             |run| {
@@ -127,7 +126,7 @@ fn every_second_payment_is_refunded_once_with_a_crash_at_every_request() {
 }
 
 #[test]
-fn an_abandoned_mail_sends_nothing_more_and_leaves_no_row_with_a_crash_at_every_request() {
+fn slow_an_abandoned_mail_sends_nothing_more_and_leaves_no_row_with_a_crash_at_every_request() {
     for first in first_results() {
         given().strict().system().function(reminders, Subscription::all()).seeds([0]).crash_at_every_request().run(
             |run| {

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{ERASES, With, items, nested, run, stored};
+use super::{ERASES, INHERITS, With, items, nested, run, run_allowing, stored};
 
 pub(super) trait Wallet: Serialize + DeserializeOwned + 'static {
     fn cents(&mut self) -> &mut u64;
@@ -186,7 +186,8 @@ fn an_upgraded_row_keeps_the_fields_that_its_type_lacks() {
     let before = json!({"id": "a", "v": 1, "amount": 5, "tags": {"SS": ["x"]}});
     let after = json!({"id": "a", "v": 2, "amount": 550, "tags": {"SS": ["x"]}});
     assert_eq!(run(&stored(before.clone()), deposit::<Numbered>), Ok(stored(after.clone())));
-    assert_eq!(run(&nested(before), deposit_nested::<Numbered>), Ok(nested(after)));
+    assert_eq!(run(&nested(before.clone()), deposit_nested::<Numbered>), Err(INHERITS));
+    assert_eq!(run_allowing(INHERITS, &nested(before), deposit_nested::<Numbered>), Ok(nested(after)));
 }
 
 #[test]

@@ -13,7 +13,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
 use super::{
-    Counter, ERASES, UNGUARDED, With, consumer, count_with, counted, given, items, nested, run, step, stored, with,
+    Counter, ERASES, INHERITS, UNGUARDED, With, consumer, count_with, counted, given, items, nested, run, step, stored,
+    with,
 };
 
 #[track_caller]
@@ -266,8 +267,7 @@ fn a_variant_that_would_take_a_field_of_the_stored_one_is_stopped_and_both_remed
         run(&before, |_: Counter| items().item("a").set("field", Payment::<()>::Bank { reference: None })),
         after
     );
-    let other_field = run(&nested(json!({"kind": "Card", "brand": "b"})), to_bank::<Narrow>);
-    assert_eq!(other_field, Ok(nested(json!({"kind": "Bank", "brand": "b"}))));
+    assert_eq!(run(&nested(json!({"kind": "Card", "brand": "b"})), to_bank::<Narrow>), Err(INHERITS));
 }
 
 #[test]

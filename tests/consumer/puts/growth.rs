@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
 use super::converted::{Numbered, Wallet};
-use super::{With, items, nested, run};
+use super::{INHERITS, With, items, nested, run, run_allowing};
 
 thread_local! {
     static PARSES: Cell<usize> = const { Cell::new(0) };
@@ -70,7 +70,8 @@ fn assert_linear(case: impl Fn(usize)) {
 
 #[track_caller]
 fn changes_each_seat(before: Value, write: fn(Hall) -> Write, after: Value) {
-    assert_linear(|side| assert_eq!(run(&nested(hall(side, &before)), write), Ok(nested(hall(side, &after)))));
+    let run = |side| run_allowing(INHERITS, &nested(hall(side, &before)), write);
+    assert_linear(|side| assert_eq!(run(side), Ok(nested(hall(side, &after)))));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use oncebox::prelude::*;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{ERASES, INHERITS, With, count_with, counted, items, nested, run, run_allowing};
+use super::{ERASES, INHERITS, With, consumer, count_with, given, items, nested, run, run_allowing, step};
 
 #[derive(Serialize, Deserialize)]
 struct Bid {
@@ -94,8 +94,6 @@ fn a_value_that_has_not_changed_is_never_blocked_even_if_its_type_writes_it_diff
         fastrand::u64(..)
     }
     let before = nested(json!({"tags": Vec::from_iter(0..20), "card": "c"}));
-    assert_eq!(run(&before, count_with::<Tagged>), counted(&before));
-
-    let scenario = super::consumer(super::given(&before), items(), count_with::<Stamped>).when(super::step());
-    scenario.then_applied().then_has("items", "a", json!({"n": 1}));
+    consumer(given(&before), items(), count_with::<Tagged>).when(step()).then_has("items", "a", json!({"n": 1}));
+    consumer(given(&before), items(), count_with::<Stamped>).when(step()).then_has("items", "a", json!({"n": 1}));
 }

@@ -568,13 +568,14 @@ fn run(seed: u64) -> Result<bool, String> {
         let scenario = producer.when_called(async |outbox| outbox.run(decide).await);
         (scenario.kit().memory().item("items", ["a"]).unwrap(), scenario.kit().mistakes())
     };
-    let (mut found, mistakes) = put(INHERITS);
-    if mistakes.is_empty() {
-        let (item, stops) = put("");
-        let must_stop = inherits(&before, &expected);
-        if stops != Vec::from_iter(must_stop.then_some(INHERITS)) || must_stop && reading(&before) != reading(&item) {
-            return Err(format!("seed {seed}, {writer:?}, {changes:?} has the stops {stops:?} by default: {before:?}"));
+    let (mut found, mut mistakes) = put("");
+    if mistakes != [ERASES] && inherits(&before, &expected) {
+        if mistakes != [INHERITS] || reading(&found) != reading(&before) {
+            return Err(format!(
+                "seed {seed}, {writer:?}, {changes:?} is not stopped, but has {mistakes:?}: {before:?}"
+            ));
         }
+        (found, mistakes) = put(INHERITS);
     }
     let is_stopped = may_stop && mistakes == [ERASES];
     if is_stopped {
