@@ -62,44 +62,8 @@ SUITES := consumer relay http router memory samples totals
 END_TO_END := orders::an_order_is_charged_and_reserved_once_and_a_rejected_order_is_refunded
 # `make test` leaves out the unit tests of these packages. Those of oncebox would compile the whole library a second time.
 LEFT_OUT := oncebox oncebox-sim oncebox-explore catalog tickets
-# Parts of the names of the slowest tests, which `make test` and `make quick` skip.
-SLOW_TESTS := \
-	ten_times_the_events_take \
-	a_thousand_batches_of_random_transfers \
-	every_record_of_a_batch_has_its_own_verdict \
-	the_largest_batch_can_have_no_bodies \
-	::random:: \
-	any_writes_of_a_folding_table \
-	the_guarantee_holds_after_every_crash_and_outage \
-	a_short_failure_of_dynamodb_changes_nothing \
-	any_history_comes_back \
-	applied_once_in_every_month \
-	restores::races:: \
-	write_skew_between_a_route_and \
-	a_phantom_between_two_routes \
-	a_timer_that_is_due_while_messages_are_held_back \
-	system::overlap_tests:: \
-	write_skew_between_two_routes \
-	one_match_in_ten_thousand_rows \
-	several_events::a_long_message \
-	a_write_of_six_seconds \
-	equal_ones_of_one_handler \
-	a_daily_timer_renews_itself \
-	timers::repeating:: \
-	the_timers_of_a_throttled_aggregate \
-	the_sweeper_publishes_4000_rows \
-	load::a_destination_that \
-	a_router_answers_a_repeat_exactly \
-	no_client_can_stop_a_route \
-	an_early_event_is_applied_later \
-	two_events_that_find_a_list_empty \
-	nobody_joins_an_archived_team \
-	the_rows_of_an_index_at_an_excluded_bound \
-	a_batch_has_the_items_and_verdicts \
-	a_request_has_at_most_100_keys \
-	only_a_fifo_queue_keeps_the_order \
-	a_message_that_never_finishes_is_reported \
-	an_endless_loop_is_reported
+# `make test` and `make quick` skip a test whose name, or whose module's name, begins with `slow_`.
+SLOW := ::slow_
 # Like the demo, `make test` leaves out dynoxide and the CLI's ways to sign in. With ALL=1, it shares the build of the other targets instead.
 CARGO_TEST = cargo test $(TESTS) $(LEFT_OUT:%=--exclude %) $(if $(ALL),,--no-default-features)
 # Tests make mistakes on purpose. The test kit prints their reports even if the test passes, and functions print their metrics.
@@ -110,7 +74,7 @@ test: ## test library, test kit and functions, with only what the demo needs
 	@echo '[1/3] Building the functions'
 	@python3 infra/local/demo_build.py $(if $(ALL),--features=emulator,--no-default-features)
 	@echo '[2/3] Testing library, test kit and functions'
-	@set -o pipefail; $(CARGO_TEST) --lib $(SUITES:%=--test %) -- --format terse $(SLOW_TESTS:%=--skip %) $(QUIETLY)
+	@set -o pipefail; $(CARGO_TEST) --lib $(SUITES:%=--test %) -- --format terse --skip $(SLOW) $(QUIETLY)
 	@echo '[3/3] Sending orders through the functions on the emulator'
 	@$(CARGO_TEST) --test scenarios -- --exact $(END_TO_END)
 	@echo 'All passed. `make test-rust` adds the slowest tests, the unit tests of the library, and the suites for puts, properties, simulation,'
@@ -118,7 +82,7 @@ test: ## test library, test kit and functions, with only what the demo needs
 
 .PHONY: quick test-rust
 quick: ## check an edit of the library in about a minute: TEST=consumer|puts|relay|http|router|unit, ONLY=guards::
-	cargo test $(TESTS) $(if $(filter unit,$(TEST)),--lib,--test $(or $(TEST),consumer)) -- $(or $(ONLY),$(SLOW_TESTS:%=--skip %))
+	cargo test $(TESTS) $(if $(filter unit,$(TEST)),--lib,--test $(or $(TEST),consumer)) -- $(or $(ONLY),--skip $(SLOW))
 
 test-rust: .local/nextest build ## run every test that needs only Rust
 	$(NEXTEST) nextest run $(TESTS) --all-targets -E 'not (binary(scenarios) | binary(operator) | test(ministack) | test(both_emulators))'
@@ -136,7 +100,7 @@ test-all: ## run every test, which needs Node, and installs nextest, SAM, CDK an
 # The tests of `make test`, as a filter of nextest.
 any = (none() $(foreach name,$(2),| $(1)($(name))))
 LIBRARIES := (kind(lib) - $(call any,package,$(LEFT_OUT)))
-TESTED := (($(LIBRARIES) | $(call any,binary,$(SUITES))) - $(call any,test,$(SLOW_TESTS))) | test(=$(END_TO_END))
+TESTED := (($(LIBRARIES) | $(call any,binary,$(SUITES))) - test($(SLOW))) | test(=$(END_TO_END))
 
 # `.ci/run` sets a command that also measures each part.
 RUN = $(MAKE)

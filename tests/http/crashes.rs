@@ -85,7 +85,7 @@ async fn run_all(failures: &[Failure], check: fn(Guarantee, First, Outcome)) {
 const WRITES: [(Operation, usize); 3] = [(Operation::Transact, 0), (Operation::Update, 0), (Operation::Transact, 1)];
 
 #[tokio::test(start_paused = true)]
-async fn a_short_failure_of_dynamodb_changes_nothing() {
+async fn slow_a_short_failure_of_dynamodb_changes_nothing() {
     let mut failures = vec![Failure::None];
     for (operation, index) in WRITES {
         let faults = [Fault::ResponseLost, Fault::RequestLost, Fault::Throttled];
@@ -100,7 +100,7 @@ async fn the_guarantee_holds_after_a_crash_during_the_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_guarantee_holds_after_every_crash_and_outage() {
+async fn slow_the_guarantee_holds_after_every_crash_and_outage() {
     let mut failures = vec![
         Failure::NotAcknowledged,
         Failure::CrashDuringCall { executed: true },

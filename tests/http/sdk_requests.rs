@@ -79,7 +79,7 @@ async fn deliver_twice(call: impl Fn() -> ClientCall + Send + Sync + 'static) ->
 }
 
 #[tokio::test]
-async fn a_write_of_six_seconds_is_sent_once() {
+async fn slow_a_write_of_six_seconds_is_sent_once() {
     let (config, requests) = server(oncebox::aws::config().await).await;
     backup(&Client::new(&config), "slow").send().await.unwrap();
     assert_eq!(requests.lock().unwrap().len(), 1);

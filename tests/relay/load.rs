@@ -98,7 +98,7 @@ async fn relay_for(fixture: &Fixture, seconds: u64) -> f64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_destination_that_hangs_or_crawls_costs_the_others_less_than_a_tenth_of_their_rate() {
+async fn slow_a_destination_that_hangs_or_crawls_costs_the_others_less_than_a_tenth_of_their_rate() {
     for millis in [HANGS_MS, 1_500] {
         let (fixture, publisher) = timed();
         let usual = relay_for(&fixture, 1).await;
@@ -128,7 +128,7 @@ async fn the_relay_returns_to_a_destination_that_has_recovered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_destination_that_is_merely_slow_does_not_let_the_relay_fall_behind() {
+async fn slow_a_destination_that_is_merely_slow_does_not_let_the_relay_fall_behind() {
     let (fixture, publisher) = timed();
     publisher.respond_after(QUEUE, 900);
     let now = || fixture.database.now().as_millisecond();
@@ -201,7 +201,7 @@ async fn backlog(fixture: &Fixture, publisher: &Arc<TimedPublisher>, route: &str
 
 /// The templates run the sweeper for 30 seconds of every minute, so its average is half of its rate.
 #[tokio::test(start_paused = true)]
-async fn the_sweeper_publishes_4000_rows_a_second_on_average() {
+async fn slow_the_sweeper_publishes_4000_rows_a_second_on_average() {
     for (route, address) in [("Standard", STANDARD), ("Fifo", FIFO)] {
         let (fixture, publisher) = timed();
         let sweeper = backlog(&fixture, &publisher, route, 15_000).await;

@@ -58,7 +58,7 @@ fn reading(given: Given, test: impl AsyncFnOnce(&Reads)) -> usize {
 }
 
 #[test]
-fn one_match_in_ten_thousand_rows_is_found_page_by_page() {
+fn slow_one_match_in_ten_thousand_rows_is_found_page_by_page() {
     let rows = (0..10_000).map(|position| if position == 7_654 { line(position) } else { note(position) });
     let requests = reading(given(rows), async |reads| {
         for list in [app().scan(), app().list("ann@example.test").descending()] {

@@ -195,7 +195,7 @@ fn is_skewed(run: &mut Run) -> bool {
 }
 
 #[test]
-fn write_skew_between_two_routes_is_found() {
+fn slow_write_skew_between_two_routes_is_found() {
     for doctors in ORDERS {
         is_found(&Subscription::all(), |code, run| {
             run.race(|env| code.api(env), doctors.map(|doctor| to(&format!("/off/{doctor}"))));
@@ -205,7 +205,7 @@ fn write_skew_between_two_routes_is_found() {
 }
 
 #[test]
-fn a_phantom_between_two_routes_is_found() {
+fn slow_a_phantom_between_two_routes_is_found() {
     for paths in [["/join", "/archive"], ["/archive", "/join"]] {
         is_found(&Subscription::all(), |code, run| {
             run.race(|env| code.api(env), paths.map(to));
@@ -215,7 +215,7 @@ fn a_phantom_between_two_routes_is_found() {
 }
 
 #[test]
-fn write_skew_between_a_route_and_a_waiting_message_is_found() {
+fn slow_write_skew_between_a_route_and_a_waiting_message_is_found() {
     for subscription in [Subscription::all(), Subscription::all().fifo()] {
         is_found(&subscription, |code, run| {
             run.publish(&SignOff { doctor: "ann".into() });
@@ -226,7 +226,7 @@ fn write_skew_between_a_route_and_a_waiting_message_is_found() {
 }
 
 #[test]
-fn write_skew_between_a_route_and_a_due_timer_is_found() {
+fn slow_write_skew_between_a_route_and_a_due_timer_is_found() {
     is_found(&Subscription::all(), |code, run| {
         run.request(|env| code.api(env), to("/plan/bob"));
         run.hold_back(Duration::from_hours(2));

@@ -236,7 +236,7 @@ fn router() -> Api<()> {
 }
 
 #[test]
-fn a_router_answers_a_repeat_exactly_if_it_is_the_same_request() {
+fn slow_a_router_answers_a_repeat_exactly_if_it_is_the_same_request() {
     let mut seen = BTreeSet::new();
     for seed in 0..oncebox_tests::case(600, 2_000) {
         let rng = &mut Rng::with_seed(seed);

@@ -263,7 +263,7 @@ async fn echo(commit: Commit, request: Request, is_json: bool) -> Response {
 }
 
 #[test]
-fn no_client_can_stop_a_route_that_returns_its_input_or_make_it_store_a_secret() {
+fn slow_no_client_can_stop_a_route_that_returns_its_input_or_make_it_store_a_secret() {
     let (log, _guard) = Capture::start("trace");
     let rng = &mut Rng::with_seed(1);
     for (name, place) in secret_names().iter().flat_map(|name| (0..7).map(move |place| (name, place))) {

@@ -125,7 +125,7 @@ async fn each_message_gets_its_own_rows_also_if_they_are_left_unprocessed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_has_at_most_100_keys_and_is_not_repeated_after_a_denial() {
+async fn slow_a_request_has_at_most_100_keys_and_is_not_repeated_after_a_denial() {
     let reads = Reads::default();
     let function = start(&failing_dynamodb(400, "AccessDeniedException", "denied").0, &reads);
     deliver(&function, &[Pay; 102], 2).await;

@@ -301,7 +301,7 @@ fn has_order(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_has_the_items_and_verdicts_of_its_events_in_some_order() {
+async fn slow_a_batch_has_the_items_and_verdicts_of_its_events_in_some_order() {
     let mut folded = 0;
     for seed in 0..300 {
         let mut rng = Rng::with_seed(seed);

@@ -146,7 +146,7 @@ async fn an_invocation_by_another_service_names_the_needed_source() {
 
 /// If the batch were parsed again for each record, this would take many minutes.
 #[tokio::test(start_paused = true)]
-async fn the_largest_batch_can_have_no_bodies() {
+async fn slow_the_largest_batch_can_have_no_bodies() {
     let record = |id: usize| json!({"messageId": id.to_string(), "padding": "x".repeat(300)});
     let batch = (0..10_000).map(record).fold(SqsBatch::standard("q"), SqsBatch::raw);
     let function = Function::new();

@@ -161,14 +161,14 @@ async fn requests_for(events: usize, is_fifo: bool) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_message_finishes_on_both_kinds_of_queue() {
+async fn slow_a_long_message_finishes_on_both_kinds_of_queue() {
     for is_fifo in [false, true] {
         assert!(requests_for(2_000, is_fifo).await < 4_000);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn ten_times_the_events_take_about_ten_times_the_requests() {
+async fn slow_ten_times_the_events_take_about_ten_times_the_requests() {
     let times = oncebox_tests::case(4, 10);
     assert!(10 * requests_for(times * 2_000, false).await <= 11 * times * requests_for(2_000, false).await);
 }
@@ -204,7 +204,7 @@ async fn an_event_that_hangs_does_not_keep_the_others_from_a_standard_queue() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_message_is_quarantined_after_its_last_event() {
+async fn slow_a_long_message_is_quarantined_after_its_last_event() {
     for is_fifo in [false, true] {
         let webhook = Webhook::new(is_fifo, &[("3", Fails::Permanently), ("400", Fails::Permanently)]);
         assert!(webhook.deliveries(&ids(1_000), 2).await.iter().all(RecordResult::is_retried));
@@ -218,7 +218,7 @@ async fn a_long_message_is_quarantined_after_its_last_event() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_message_is_quarantined_before_its_deliveries_end() {
+async fn slow_a_long_message_is_quarantined_before_its_deliveries_end() {
     let webhook = Webhook::new(false, &[]);
     assert!(webhook.deliver(&ids(1_000), 1000).await.quarantined);
     assert_eq!(webhook.quarantined().await[0].reason, Some(Reason::Exhausted));

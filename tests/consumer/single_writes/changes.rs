@@ -349,7 +349,7 @@ impl Event {
 const DAY_SECONDS: i64 = 86_400;
 
 #[tokio::test(start_paused = true)]
-async fn an_event_is_applied_once_in_every_month_and_by_every_consumer() {
+async fn slow_an_event_is_applied_once_in_every_month_and_by_every_consumer() {
     for seed in 0..2 {
         fastrand::seed(seed);
         let world = World::new();

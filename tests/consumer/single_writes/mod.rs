@@ -6,5 +6,5 @@ mod changes;
 pub(crate) mod existing_items;
 mod faults;
 mod gaps;
-mod random;
 mod shared_items;
+mod slow_random;

@@ -86,7 +86,7 @@ async fn any_ranges_and_prefixes_select_what_a_filter_selects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_rows_of_an_index_at_an_excluded_bound_cost_at_most_one_query() {
+async fn slow_the_rows_of_an_index_at_an_excluded_bound_cost_at_most_one_query() {
     for inside in [0, 3, 20, 21, 50] {
         let memory = MemoryStore::new().table("rows", ["sk"]).index("rows", "by_day", ["pk", "day"]);
         let days = [("01-15", inside), ("01-01", 1000), ("02-01", 1000), ("00-31", 30), ("02-02", 30)];

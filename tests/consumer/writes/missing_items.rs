@@ -145,7 +145,7 @@ struct Spent {
 oncebox::event!(Spent = "Spent", aggregate "Account", id id);
 
 #[test]
-fn an_early_event_is_applied_later_and_one_for_a_deleted_item_is_quarantined_with_the_remedy() {
+fn slow_an_early_event_is_applied_later_and_one_for_a_deleted_item_is_quarantined_with_the_remedy() {
     fn billing(env: &Env) -> impl Function {
         type Handled = Result<Effects, HandlerError>;
         let open = |id: &str| Effects::new().apply(accounts().insert(json!({"id": id, "cents": 10})));

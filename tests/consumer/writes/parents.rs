@@ -166,7 +166,7 @@ fn race(club: fn() -> Club, steps: [&'static str; 2], check: fn(usize, &Value)) 
 }
 
 #[test]
-fn two_events_that_find_a_list_empty_add_one_row() {
+fn slow_two_events_that_find_a_list_empty_add_one_row() {
     for club in [two_tables, one_table] {
         race(club, ["join if empty"; 2], |members, team| assert_eq!((members, &team["changes"]), (1, &json!(1))));
         let batch = consumer(given(&club()).strict(), club()).when_batch([(); 10].map(|()| step("join if empty")));
@@ -196,7 +196,7 @@ fn a_system_test_fails_if_a_function_writes_rows_without_the_guard() {
 }
 
 #[test]
-fn nobody_joins_an_archived_team() {
+fn slow_nobody_joins_an_archived_team() {
     for club in [two_tables, one_table] {
         race(club, ["join", "archive"], |members, team| assert_eq!(members == 0, team["is_archived"] == true));
     }

@@ -107,7 +107,7 @@ fn a_timer_of_200_days_is_applied() {
 }
 
 #[test]
-fn a_daily_timer_renews_itself_for_three_years() {
+fn slow_a_daily_timer_renews_itself_for_three_years() {
     given().system().function(holds, Subscription::all()).seeds([0]).run(|shop| {
         shop.publish(&Held { note: DAY.as_millis().to_string(), ..held(DAY) });
         shop.wait(3 * 365 * DAY + MINUTE);

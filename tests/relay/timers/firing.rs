@@ -197,7 +197,7 @@ async fn a_new_scheduling_with_the_same_event_id_wins_over_the_firing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_timers_of_a_throttled_aggregate_do_not_hold_up_the_others() {
+async fn slow_the_timers_of_a_throttled_aggregate_do_not_hold_up_the_others() {
     let world = World::new();
     for name in 0..2000 {
         world.commit(Transaction::new().schedule(name.to_string(), SECOND, ended("throttled", ""))).await;

@@ -9,7 +9,7 @@ mod format;
 mod once;
 mod operations;
 mod producers;
-mod repeating;
+mod slow_repeating;
 
 use std::sync::Arc;
 use std::time::Duration;

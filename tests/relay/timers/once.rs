@@ -70,7 +70,7 @@ fn a_repeated_request_and_a_crash_at_every_request_add_no_effect() {
 }
 
 #[test]
-fn equal_ones_of_one_handler_all_fire_whatever_it_returns() {
+fn slow_equal_ones_of_one_handler_all_fire_whatever_it_returns() {
     let one = |due: Duration| Effects::new().emit_at(due, ended("a", ""));
     for due in [Duration::ZERO, DAY] {
         let joined = move |_: Message<Opened>| ready(Ok(one(due).and(one(due))));

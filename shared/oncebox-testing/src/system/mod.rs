@@ -7,14 +7,14 @@
 
 mod failure;
 mod order;
-#[cfg(test)]
-mod overlap_tests;
 mod platform;
 mod producers;
 mod queues;
 mod redrive;
 mod run;
 mod setup;
+#[cfg(test)]
+mod slow_overlap_tests;
 mod subscription;
 #[cfg(test)]
 mod tests;

@@ -262,7 +262,7 @@ fn a_queue_with_a_delay_delivers_when_the_clock_gets_there() {
 }
 
 #[test]
-fn only_a_fifo_queue_keeps_the_order_of_an_aggregate() {
+fn slow_only_a_fifo_queue_keeps_the_order_of_an_aggregate() {
     fn last(env: &Env) -> impl Function {
         let set = async |event: Message<Step>, _: Reads, orders: Table| -> Handled {
             if event.number == 1 && event.now().as_second() < 1_800_000_100 {
@@ -306,7 +306,7 @@ fn a_consumer_without_a_topic_receives_only_its_webhooks() {
 }
 
 #[test]
-fn an_endless_loop_is_reported_whether_or_not_it_branches() {
+fn slow_an_endless_loop_is_reported_whether_or_not_it_branches() {
     for (branches, problem) in [(1, "100 handlers in a row"), (2, "endless loop of Placed")] {
         let echo = async |_: Message<Placed>, _: Reads, branches: usize| -> Handled {
             Ok((0..branches).fold(Effects::new(), |effects, _| effects.emit(placed("o-1"))))
@@ -318,7 +318,7 @@ fn an_endless_loop_is_reported_whether_or_not_it_branches() {
 }
 
 #[test]
-fn a_message_that_never_finishes_is_reported_with_or_without_a_quarantine() {
+fn slow_a_message_that_never_finishes_is_reported_with_or_without_a_quarantine() {
     let fail = async |_: Message<Placed>| -> Handled { Err(HandlerError::transient("the stock is missing")) };
     let with = given().system().function(move |env| env.consumer("stock", ()).on(fail), ["Placed"]);
     let build = move |kit: &crate::Kit| Consumer::new("stock", kit.database()).inbox("inbox").on(fail).build();
@@ -423,7 +423,7 @@ fn the_history_folds_equal_lines() {
 }
 
 #[test]
-fn a_timer_that_is_due_while_messages_are_held_back_fires_afterwards_and_once() {
+fn slow_a_timer_that_is_due_while_messages_are_held_back_fires_afterwards_and_once() {
     fn reminders(env: &Env) -> impl Function {
         let set = async |_: Message<Placed>| -> Handled {
             Ok(Effects::new().schedule("remind", Duration::from_hours(1), step(1)))

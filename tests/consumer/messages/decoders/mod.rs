@@ -7,8 +7,8 @@ mod forms;
 mod libraries;
 mod mistakes;
 mod plain_json;
-mod random;
 mod repair;
+mod slow_random;
 
 use oncebox::consumer::Consumer;
 use oncebox::decode::{self, Decoder, Json};

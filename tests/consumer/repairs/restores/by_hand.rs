@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::counter::{redo, send, shop};
 use super::done;
-use super::races::redo_with_failures;
 use super::shop::{Shop, dated, event};
+use super::slow_races::redo_with_failures;
 use super::unknown_order::shop_without_rows;
 
 /// Gives `--done` to an event. Returns whether that command and the next one name it.

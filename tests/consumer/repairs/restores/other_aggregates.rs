@@ -137,7 +137,7 @@ async fn the_neighbour_that_a_failed_event_lacks_also_passes_those_behind_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn any_history_comes_back_with_a_decision_only_for_its_edge() {
+async fn slow_any_history_comes_back_with_a_decision_only_for_its_edge() {
     const ITEMS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
     const VERBS: [&str; 9] =
         ["set", "add", "add", "copy", "emit", "list", "Change::set", "Change::add", "Projection::upsert"];

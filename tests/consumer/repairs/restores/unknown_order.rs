@@ -6,8 +6,8 @@ use oncebox::operations::restore::Doubt;
 use serde_json::json;
 
 use super::counter::{body, redo, reorder, sell, send, shop, step};
-use super::races::redo_with_failures;
 use super::shop::{Backup, Shop, dated, event, wait};
+use super::slow_races::redo_with_failures;
 
 pub(super) async fn shop_without_rows() -> (Shop, Backup) {
     let (mut shop, backup) = shop().await;
