@@ -52,6 +52,9 @@ pub struct EnvParts {
     /// The transport of all HTTP providers.
     #[cfg(feature = "http")]
     pub transport: Option<Arc<dyn Transport>>,
+    /// Returns what sends the requests of [`Env::transport`] with this name.
+    #[cfg(feature = "http")]
+    pub named_transport: Option<NamedTransport>,
     /// The publisher of the relay, of the sweeper and of direct publishing.
     #[cfg(feature = "relay")]
     pub publisher: Option<Arc<dyn Publisher>>,
@@ -63,6 +66,8 @@ pub struct EnvParts {
 
 pub(super) type OnFailedRequest = Arc<dyn Fn(&str) + Send + Sync>;
 type OnTable = Box<dyn Fn(&str, &[&str])>;
+#[cfg(feature = "http")]
+type NamedTransport = Box<dyn Fn(&str) -> Arc<dyn Transport>>;
 
 pub(super) fn take_settings(settings: &mut Reader) -> Reader {
     std::mem::replace(settings, Reader::new(|_| None))
@@ -188,6 +193,30 @@ impl Env {
             }
         });
         self.read(|settings| http::Config::read(settings, name)).provider(transport)
+    }
+
+    /// Returns a transport for whole URLs, such as those of webhooks. Use it in the closure of a
+    /// [`ClientCall`](crate::call::ClientCall), which never stores the URL. In tests, the provider `name` gets the requests.
+    ///
+    /// It connects only to public addresses, with `https`, so a customer's URL cannot reach your network or Lambda's own API. Any other
+    /// request fails with [`NotSent`](http::TransportError::NotSent). The test kit refuses the same URLs, but looks up no names.
+    /// Otherwise, it works like [`HttpTransport`], and follows no redirect.
+    ///
+    /// | Variable | Meaning |
+    /// |---|---|
+    /// | `{name}_ALLOW_HTTP` | `on` allows `http://`. |
+    /// | `{name}_ALLOW_PRIVATE` | `on` allows every address, such as that of a server on your laptop. |
+    #[cfg(feature = "http")]
+    #[must_use]
+    pub fn transport(&self, name: &str) -> Arc<dyn Transport> {
+        let restrictions = self.read(|settings| http::Restrictions::read(settings, name));
+        match &self.parts.named_transport {
+            Some(fake) => restrictions.around(fake(name)),
+            None => restrictions.connect().unwrap_or_else(|_| {
+                self.report(name, "cannot be called, because the machine has no root certificates");
+                Arc::new(NoTransport)
+            }),
+        }
     }
 
     /// Returns the outbox with the settings of [`outbox::Config`], for a function that you [`serve`](Self::serve) yourself.

@@ -74,11 +74,15 @@
 
 mod call;
 mod provider;
+#[cfg(feature = "aws")]
+mod public;
 mod send;
 mod transport;
 
 pub use call::HttpCall;
 pub use provider::{Config, Provider};
+#[cfg(feature = "aws")]
+pub(crate) use public::Restrictions;
 pub use reqwest::{Method, header::HeaderMap};
 pub(crate) use send::HttpSender;
 pub use transport::{HttpTransport, Transport, TransportError};

@@ -42,6 +42,8 @@ redacted_debug!(TransportError);
 ///
 /// Unless the request has these headers, it adds `User-Agent: oncebox/VERSION`, and `Content-Length: 0` to an empty `POST`,
 /// `PUT` or `PATCH`.
+///
+/// It connects to any address. For a URL that comes from data, use `env.transport`, which refuses private ones.
 #[derive(Debug, Clone)]
 pub struct HttpTransport(reqwest::Client);
 
@@ -51,7 +53,11 @@ impl HttpTransport {
     /// # Errors
     /// Returns an error if the machine has no root certificates.
     pub fn new() -> Result<Self, reqwest::Error> {
-        let client = reqwest::Client::builder()
+        Self::build(reqwest::Client::builder())
+    }
+
+    pub(super) fn build(builder: reqwest::ClientBuilder) -> Result<Self, reqwest::Error> {
+        let client = builder
             .redirect(Policy::none())
             .retry(reqwest::retry::never())
             .user_agent(USER_AGENT)
