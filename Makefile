@@ -61,7 +61,7 @@ build-release: ## build the packages to deploy, for arm64 or with ARCH=--x86-64
 SUITES := consumer relay http router memory samples totals
 END_TO_END := orders::an_order_is_charged_and_reserved_once_and_a_rejected_order_is_refunded
 # `make test` leaves out the unit tests of these packages. Those of oncebox would compile the whole library a second time.
-LEFT_OUT := oncebox oncebox-sim oncebox-explore catalog tickets
+LEFT_OUT := oncebox oncebox-sim oncebox-explore catalog tickets webhooks
 # `make test` and `make quick` skip a test whose name, or whose module's name, begins with `slow_`.
 SLOW := ::slow_
 # Like the demo, `make test` leaves out dynoxide and the CLI's ways to sign in. With ALL=1, it shares the build of the other targets instead.
@@ -231,7 +231,7 @@ check-page: .local/nextest build browser ## test the page on phone and desktop, 
 
 .PHONY: check-whole
 check-whole: .local/nextest build ## run the whole cases of the tests that compute for minutes, of which CI runs a part
-	WHOLE=1 $(NEXTEST) nextest run $(TESTS) --all-targets -E '$(call any,package,catalog oncebox-sim oncebox-explore) | $(call any,binary,consumer relay router memory docs)'
+	WHOLE=1 $(NEXTEST) nextest run $(TESTS) --all-targets -E '$(call any,package,catalog webhooks oncebox-sim oncebox-explore) | $(call any,binary,consumer relay router memory docs)'
 
 .PHONY: check-shells
 check-shells: ## paste each kind of command that the CLI suggests into interactive zsh and bash
@@ -329,6 +329,11 @@ check-services: $(if $(NO_BUILD),,build) ## lose events between two services, an
 .PHONY: check-providers
 check-providers: $(if $(NO_BUILD),,build) ## call a real nginx and compare what arrives, which needs Linux and micromamba: NO_BUILD=1
 	@PYTHONPATH=infra/local python3 tests/system/nginx/nginx_check.py
+
+.PHONY: check-webhooks
+check-webhooks: $(if $(NO_BUILD),,build) ## run the webhooks example as `make dev` does, and verify its deliveries with the Python library: NO_BUILD=1
+	$(VENV) webhooks
+	cd infra/dev && BINARIES="$(PROGRAMS)" ../../.local/webhooks/bin/python -m unittest webhooks_test
 
 .PHONY: check-deletion
 check-deletion: ## deploy two stages with sam, and delete one as the manual says, which needs the AWS CLI

@@ -43,6 +43,7 @@ jobs:
           - { make: check-timers, node: true, micromamba: true }
           - { make: check-tutorial }
           - { make: check-upgrade, node: true }
+          - { make: check-webhooks }
           - { make: check-whole }
           - { make: compat }
           - { make: explore }

@@ -8,6 +8,7 @@ from bootstrap import ROOT
 
 FEATURES = tomllib.loads((ROOT / "shared/oncebox/Cargo.toml").read_text())["features"]
 NOT_FOR_USERS = {"operations"}
+EXAMPLES = ["catalog", "tickets", "webhooks"]
 
 
 def enabled(features):
@@ -26,7 +27,7 @@ class ExampleFeatures(unittest.TestCase):
     def test_no_feature_comes_only_from_the_test_kit(self):
         [of_kit] = variants("shared/oncebox-testing/Cargo.toml")
         self.assertIn("http", of_kit)
-        manifests = {"templates/starter/{{'Cargo'}}.toml": 3, "examples/catalog/Cargo.toml": 1, "examples/tickets/Cargo.toml": 1}
+        manifests = {"templates/starter/{{'Cargo'}}.toml": 3} | {f"examples/{name}/Cargo.toml": 1 for name in EXAMPLES}
         for manifest, count in manifests.items():
             missing = [of_kit - NOT_FOR_USERS - features for features in variants(manifest)]
             self.assertEqual(missing, [set()] * count, manifest)

@@ -1,0 +1,3 @@
+fn main() {
+    oncebox::run(webhooks::api)
+}
