@@ -1,3 +1,5 @@
+//! examples/digest/README.md
+
 use oncebox::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -23,18 +25,23 @@ struct Digest {
 }
 oncebox::event!(Digest = "DigestClosed", aggregate "User", id user_id);
 
+/// Two such parts still fit into the 128 KiB of a call's body.
+const MAX_BYTES: usize = 60_000;
+
 async fn collect(event: Message<NoteAdded>, reads: Reads, digests: Table) -> Result<Effects, HandlerError> {
-    let digest: Option<Digest> = reads.get_item(&digests, &event.user_id).await?;
-    let mut notes = digest.map(|digest| digest.notes).unwrap_or_default();
-    notes.push(event.note.clone());
-    if serde_json::to_vec(&notes)?.len() > 60_000 {
-        let full = Digest { user_id: event.user_id.clone(), notes };
-        return Ok(Effects::new().apply(digests.item(&event.user_id).delete()).emit(full));
+    if serde_json::to_vec(&event.note)?.len() > MAX_BYTES {
+        return Err(HandlerError::permanent("the note is too long for a digest"));
+    }
+    let empty = Digest { user_id: event.user_id.clone(), notes: Vec::new() };
+    let mut digest = reads.get_item(&digests, &event.user_id).await?.unwrap_or(empty);
+    digest.notes.push(event.note.clone());
+    if serde_json::to_vec(&digest)?.len() > MAX_BYTES {
+        return Ok(Effects::new().apply(digests.item(&event.user_id).delete()).emit(digest));
     }
 
-    let effects = Effects::new().apply(digests.item(&event.user_id).set("notes", &notes));
+    let saved = Effects::new().apply(digests.put(&digest));
     let due = DigestDue { user_id: event.user_id.clone() };
-    Ok(if notes.len() == 1 { effects.schedule("digest", Duration::from_secs(600), due) } else { effects })
+    Ok(if digest.notes.len() == 1 { saved.schedule("digest", Duration::from_mins(10), due) } else { saved })
 }
 
 async fn close(event: Message<DigestDue>, reads: Reads, digests: Table) -> Result<Effects, HandlerError> {
@@ -127,6 +134,34 @@ mod tests {
             run.wait(300 * MINUTE);
             let notes = Vec::from_iter(run.events::<Digest>().into_iter().flat_map(|digest| digest.notes));
             assert_eq!(notes, ["a", "b", "c"]);
+        });
+    }
+
+    #[test]
+    fn an_outage_of_the_provider_ends_with_one_mail_for_each_digest_that_it_has_delayed() {
+        system().seeds([0, 1]).run(|run| {
+            let provider = run.provider("MAIL");
+            provider.idempotent("Idempotency-Key").down_for(180 * MINUTE);
+            for note in ["a", "b", "c"] {
+                add(run, note);
+                run.wait(50 * MINUTE);
+            }
+            assert!(provider.carried_out().is_empty());
+            run.wait(60 * MINUTE);
+            assert_eq!(provider.carried_out().len(), 3);
+        });
+    }
+
+    #[test]
+    fn a_note_that_is_too_long_is_quarantined_without_the_others() {
+        system().seeds([0, 1]).run(|run| {
+            add(run, "a");
+            run.wait(MINUTE);
+            add(run, &"x".repeat(140_000));
+            run.wait(60 * MINUTE);
+            assert!(!run.quarantined().is_empty());
+            let mails = run.provider("MAIL").carried_out();
+            assert_eq!(Vec::from_iter(mails.iter().map(|mail| mail.body["notes"].to_string())), [r#"["a"]"#]);
         });
     }
 

@@ -21,57 +21,101 @@ struct HoldEnded {
     id: String,
     ends_at: Timestamp,
 }
+#[derive(Serialize, Deserialize)]
+struct RefundDue {
+    id: String,
+}
+oncebox::event!(RefundDue = "RefundDue", aggregate "Reservation", id id);
 oncebox::event!(SeatsReserved = "SeatsReserved", aggregate "Reservation", id id);
 oncebox::event!(PaymentReceived = "PaymentReceived", aggregate "Reservation", id id);
 oncebox::event!(HoldEnded = "HoldEnded", aggregate "Reservation", id id);
 
-#[derive(Deserialize)]
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Status {
+    /// The event `SeatsReserved` has not arrived yet.
+    #[default]
+    New,
+    Held,
+    Paid,
+    Expired,
+}
+
+#[derive(Default, Serialize, Deserialize)]
 struct Reservation {
-    status: String,
+    id: String,
+    status: Status,
     ends_at: Option<Timestamp>,
+    paid_at: Option<Timestamp>,
 }
 
 impl Reservation {
-    /// A timer can be late, so the deadline counts too. In a route, pass `commit.now()`.
+    async fn read(id: &str, reads: &Reads, table: &Table) -> Result<Self, HandlerError> {
+        Ok(reads.get_item(table, id).await?.unwrap_or(Self { id: id.into(), ..Self::default() }))
+    }
+
     fn is_held(&self, at: Timestamp) -> bool {
-        self.status == "held" && Some(at) <= self.ends_at
+        self.status == Status::Held && Some(at) <= self.ends_at
+    }
+
+    fn save(&self, table: &Table) -> Effects {
+        let saved = Effects::new().apply(table.put(self));
+        match self.ends_at.filter(|_| self.status == Status::Held) {
+            Some(ends_at) => saved.schedule("unpaid", ends_at, HoldEnded { id: self.id.clone(), ends_at }),
+            None => saved.cancel::<HoldEnded>(&self.id, "unpaid"),
+        }
+    }
+
+    /// Whichever of reservation and payment arrives second calls this.
+    fn decide(mut self, paid_at: Timestamp, table: &Table) -> Effects {
+        if !self.is_held(paid_at) {
+            return self.save(table).emit(RefundDue { id: self.id });
+        }
+        self.status = Status::Paid;
+        self.save(table)
     }
 }
 
 async fn hold(event: Message<SeatsReserved>, reads: Reads, table: Table) -> Result<Effects, HandlerError> {
     let at = event.occurred_at().unwrap_or(event.now());
-    let ends_at = at + Duration::from_secs(15 * 60);
-    // The payment, or a later event that extends the hold, can arrive first.
-    let found: Option<Reservation> = reads.get_item(&table, &event.id).await?;
-    if found.is_some_and(|found| !found.is_held(at) || found.ends_at >= Some(ends_at)) {
+    let ends_at = Some(at + Duration::from_mins(15));
+    let mut reservation = Reservation::read(&event.id, &reads, &table).await?;
+    let is_new = reservation.status == Status::New;
+    // A second event extends the hold, and can arrive first.
+    if !is_new && (!reservation.is_held(at) || reservation.ends_at >= ends_at) {
         return Ok(Effects::new());
     }
-    let held = table.item(&event.id).set("status", "held").set("ends_at", ends_at);
-    // A name has one timer for each entity, so this moves an earlier one.
-    let ended = HoldEnded { id: event.id.clone(), ends_at };
-    Ok(Effects::new().apply(held).schedule("unpaid", ends_at, ended))
+    (reservation.status, reservation.ends_at) = (Status::Held, ends_at);
+    Ok(match reservation.paid_at {
+        Some(paid_at) if is_new => reservation.decide(paid_at, &table),
+        _ => reservation.save(&table),
+    })
 }
 
 async fn pay(event: Message<PaymentReceived>, reads: Reads, table: Table) -> Result<Effects, HandlerError> {
-    let found: Option<Reservation> = reads.get_item(&table, &event.id).await?;
-    if found.is_some_and(|found| !found.is_held(event.occurred_at().unwrap_or(event.now()))) {
-        return Err(HandlerError::permanent("the hold has expired or is paid already, so refund the payment"));
+    let at = event.occurred_at().unwrap_or(event.now());
+    let mut reservation = Reservation::read(&event.id, &reads, &table).await?;
+    if reservation.paid_at.replace(at).is_some() {
+        return Err(HandlerError::permanent("the reservation has a second payment"));
     }
-    let paid = table.item(&event.id).set("status", "paid");
-    Ok(Effects::new().apply(paid).cancel::<HoldEnded>(&event.id, "unpaid"))
+    Ok(match reservation.status {
+        Status::New => reservation.save(&table),
+        _ => reservation.decide(at, &table),
+    })
 }
 
 async fn expire(event: Message<HoldEnded>, reads: Reads, table: Table) -> Result<Effects, HandlerError> {
-    let found: Option<Reservation> = reads.get_item(&table, &event.id).await?;
-    if !found.is_some_and(|found| found.status == "held" && found.ends_at == Some(event.ends_at)) {
+    let mut reservation = Reservation::read(&event.id, &reads, &table).await?;
+    if reservation.status != Status::Held || reservation.ends_at != Some(event.ends_at) {
         return Ok(Effects::new());
     }
-    // Store the result even if you mainly emit an event, or `pay` would still find the reservation held.
-    Ok(Effects::new().apply(table.item(&event.id).set("status", "expired")))
+    reservation.status = Status::Expired;
+    Ok(reservation.save(&table))
 }
 
 fn holds(env: &Env) -> impl Function {
-    env.consumer("holds", env.table("RESERVATIONS_TABLE", ["id"])).on(hold).on(pay).on(expire)
+    let table = env.table("RESERVATIONS_TABLE", ["id"]);
+    env.consumer("holds", table).on(hold).on(pay).on(expire).ignore(["RefundDue"])
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -116,7 +160,7 @@ fn a_timer_that_has_fired_before_it_was_moved_or_cancelled_ends_no_hold() {
             shop.hold_back(HOUR / 6);
             shop.wait(Duration::ZERO);
             let found = shop.item("reservations", "r-1")["status"].as_str().unwrap().to_owned();
-            assert_eq!(shop.quarantined().is_empty(), found == status || status == "held");
+            assert_eq!(shop.events::<RefundDue>().len(), usize::from(status == "paid" && found == "expired"));
             results.insert(found);
         });
         assert_eq!(results, [status, "expired"].map(String::from).into());
@@ -147,8 +191,13 @@ fn a_payment_or_an_extension_in_a_backlog_wins_beside_a_second_consumer() {
 #[test]
 fn a_late_timer_extends_no_hold_and_a_late_event_shortens_none() {
     let (reserved, paid) = (SeatsReserved { id: "r-1".into() }, PaymentReceived { id: "r-1".into() });
-    held().wait(HOUR).when(&reserved).when(&paid).then_verdicts(["permanent"]);
-    held().wait(HOUR).when(SqsMessage::new(&paid).age(HOUR)).then_applied();
+    held()
+        .wait(HOUR)
+        .when(&reserved)
+        .when(&paid)
+        .then_emitted(|refund: &RefundDue, _| assert_eq!(refund.id, "r-1"));
+    let punctual = held().wait(HOUR).when(SqsMessage::new(&paid).age(HOUR));
+    punctual.then_has("reservations", "r-1", json!({"status": "paid"}));
     let late = held().when(SqsMessage::new(&reserved).age(HOUR / 6));
     late.then_has("reservations", "r-1", json!({"ends_at": ENDS_AT}));
 }
@@ -222,6 +271,46 @@ fn a_payment_counts_also_if_it_overtakes_its_hold() {
         shop.wait(Duration::from_secs(3600));
         assert_eq!(shop.item("reservations", "r-1")["status"], "paid");
     });
+}
+
+#[test]
+fn a_late_payment_is_refunded_once_in_any_order_of_events() {
+    system().run(|shop| {
+        shop.publish(&SeatsReserved { id: "r-1".into() });
+        shop.hold_back(HOUR);
+        shop.publish(&PaymentReceived { id: "r-1".into() });
+        shop.wait(HOUR);
+        assert_eq!(shop.item("reservations", "r-1")["status"], "expired");
+        assert_eq!(shop.events::<RefundDue>().len(), 1);
+    });
+}
+
+#[test]
+fn a_payment_that_overtakes_its_reservation_after_an_outage_is_judged_by_its_own_time() {
+    for (minutes, status, refunds) in [(14, "paid", 0), (60, "expired", 1)] {
+        system().seeds([0, 1]).run(|shop| {
+            let paid = SqsMessage::new(&PaymentReceived { id: "r-1".into() });
+            shop.publish(paid.age(3 * HOUR - Duration::from_mins(minutes)));
+            shop.wait(Duration::ZERO);
+            shop.publish(SqsMessage::new(&SeatsReserved { id: "r-1".into() }).age(3 * HOUR));
+            shop.wait(HOUR);
+            assert_eq!(shop.item("reservations", "r-1")["status"], status);
+            assert_eq!(shop.events::<RefundDue>().len(), refunds);
+        });
+    }
+}
+
+/// The changelog's step keeps such rows.
+#[test]
+fn a_reservation_that_is_paid_without_a_time_stays_paid_and_its_second_payment_is_refunded() {
+    let given = Given::new().strict().table("reservations", ["id"]);
+    given
+        .put("reservations", json!({"id": "r-1", "status": "paid"}))
+        .function(holds)
+        .when(&SeatsReserved { id: "r-1".into() })
+        .when(&PaymentReceived { id: "r-1".into() })
+        .then_emitted(|refund: &RefundDue, _| assert_eq!(refund.id, "r-1"))
+        .then_has("reservations", "r-1", json!({"status": "paid"}));
 }
 
 #[test]

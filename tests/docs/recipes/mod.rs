@@ -3,6 +3,7 @@
 mod daily_job;
 mod gapless_numbers;
 mod monthly_job;
+mod monthly_plan;
 mod once_per_order;
 mod pending_payout;
 mod periods;

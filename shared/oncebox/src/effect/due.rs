@@ -12,6 +12,17 @@ const MAX_DELAY: SignedDuration = SignedDuration::from_hours(MAX_YEARS * 366 * 2
 /// It can be up to 100 years ahead.
 ///
 /// The types of `chrono` and `time` convert to `SystemTime`.
+///
+/// * A timer never fires before its stored due time, as measured by the clocks of your functions. Allow 1 second for the error of
+///   these clocks.
+/// * A duration counts from the commit, even if the commit had to wait or was retried. If DynamoDB confirms a commit late, the
+///   function corrects the stored due time with a second write. If it crashes before that write, the timer is early by as long as
+///   the commit took.
+/// * The age of the event, which a consumer compares with its inbox window, counts from the due time. If that time is already past,
+///   the timer fires with the commit, and the age counts from the commit.
+/// * If a timer's handler sets the timer again, the new due time must be at least a second after the previous one. Otherwise, the
+///   consumer assumes an endless loop, and quarantines the event after 100 ticks. If the handler of a follow-up event sets the timer,
+///   the due time must be at least a second after that event's time, or the same happens after about 50 ticks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Due(When);
 
