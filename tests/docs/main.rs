@@ -100,11 +100,7 @@ fn every_rust_example_is_part_of_this_test() {
         for block in read(page).split("\n```rust").skip(1) {
             let (_, code) = block.split_once('\n').unwrap();
             let (code, _) = code.split_once("\n```").unwrap();
-            // The test of the starter compiles this example from its page, with the dependencies that the page adds.
-            if code.contains("oncebox::run(webhook)") {
-                continue;
-            }
-            let is_here = (0..3).any(|levels| sources.contains(&indent(code, levels)));
+            let is_here = (0..4).any(|levels| sources.contains(&indent(code, levels)));
             assert!(is_here, "{} has an example that is not in tests/docs:\n{code}", page.display());
         }
     }

@@ -1,4 +1,4 @@
-"""The commands of docs/getting-started.md, which create a project from templates/starter, and the recipe of docs/how-to/webhook.md.
+"""The commands of docs/getting-started.md, which create a project from templates/starter, and the recipes of a webhook and a daily job.
 
 Not named test_*.py, because it needs the built functions and compiles the project: `make test-all` runs it by name.
 """
@@ -14,10 +14,12 @@ import threading
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from bootstrap import ROOT, TARGET
 from oncebox_dev.emulator import ACCESS_KEY_ID, REGION, SECRET_ACCESS_KEY
+from oncebox_dev.skip import milliseconds
 
 SECONDS = 400  # only against a hang
 # The commands run in this workspace, which has the packages of the repository and the new project. Cargo therefore chooses the same
@@ -25,7 +27,19 @@ SECONDS = 400  # only against a hang
 WORKSPACE = ROOT / "target" / "starter"
 # Without `--workspace`, Cargo would choose the features for the project alone.
 CARGO_TEST = "cargo test --offline --workspace --test orders"
-GETTING_STARTED, WEBHOOK = "getting-started.md", "how-to/webhook.md"
+GETTING_STARTED, WEBHOOK, TIMERS = "getting-started.md", "how-to/webhook.md", "how-to/timers.md"
+DAILY_JOB = """#![allow(dead_code)]
+use axum::extract::{Json, Path, State};
+use axum::response::Response;
+use jiff::Timestamp;
+use jiff::civil::{Date, Time};
+use oncebox::prelude::*;
+use serde::{Deserialize, Serialize};
+
+fn main() {
+    oncebox::run(|env| env.consumer("charge-order", env.table("ACCOUNTS_TABLE", ["id"])).on(tick).ignore(["ReportDue"]))
+}
+"""
 
 
 def create_workspace(project: Path = WORKSPACE / "shop") -> None:
@@ -65,15 +79,27 @@ def insert_below(file: Path, heading: str, lines: str) -> None:
 
 
 def add_webhook(project: Path) -> None:
-    """Follows the page. This is the only place that compiles its Rust samples."""
     [dependencies], [template] = samples(WEBHOOK, "toml"), samples(WEBHOOK, "yaml")
     insert_below(project / "Cargo.toml", "[dependencies]", dependencies)
-    handler, route = samples(WEBHOOK, "rust")
+    handler, route, *_ = samples(WEBHOOK, "rust")
     library = project / "src/lib.rs"
     library.write_text(library.read_text().replace(".on(charge)", ".on(charge).on(credit)") + "\n" + handler)
     (project / "src/bin/webhook.rs").write_text(route)
     for section, lines in re.findall(r"^(\w+:)\n((?: .*\n)+)", template, re.MULTILINE):
         insert_below(project / "template.yaml", section, lines)
+
+
+def add_daily_job(project: Path, first: datetime) -> None:
+    """Lets the page's job replace the starter's consumer, and use its table."""
+    [job] = [code for code in samples(TIMERS, "rust") if "struct Job" in code]
+    insert_below(project / "Cargo.toml", "[dependencies]", 'jiff = { version = "0.2", features = ["serde", "tzdb-bundle-always"] }\n')
+    (project / "src/bin/charge-order.rs").write_text(DAILY_JOB + job)
+    template = (project / "template.yaml").read_text().replace("Timers: 'false'", "Timers: 'true'")
+    template = template.replace("  Name: charge-order\n", "  Name: charge-order\n        Emits: Job\n")
+    before, accounts = template.split("\n  AccountsTable:\n")
+    (project / "template.yaml").write_text(f"{before}\n  AccountsTable:\n{accounts.replace('account_id', 'id')}")
+    row = {"id": "j", "next_day": f"{first:%F}", "time": f"{first:%T}", "zone": "UTC", "is_active": True}
+    (project / "seed.json").write_text(json.dumps({"accounts": [row]}))
 
 
 def charge(event_id: str, charge_id: str, amount: int, **more: object) -> bytes:
@@ -185,6 +211,27 @@ class Starter(NewProject):
             self.assertEqual(post(url, body, f"x-signature: {signature(body)}", "content-type: application/json"), 200)
         self.assertRegex(self.read("charge-order "), "ch-4  applied, then duplicate .* 1255 -> 1260$")
         self.assertEqual(self.operate(url, "doctor")["findings"], [])
+
+    def test_skipping_a_week_fires_the_ticks_of_the_daily_job_that_the_manual_names(self):
+        self.assertIn("`make skip BY=7d` therefore fires three ticks, after 1, 3 and 6 days", (ROOT / "docs/how-to/install.md").read_text())
+        first = datetime.now(UTC) + timedelta(days=1)
+        add_daily_job(self.project, first)
+        self.shell(f"{CARGO_TEST} --no-run")
+        self.start("make dev")
+        self.read("curl")
+
+        # An outdated tick makes the job set its timer.
+        outdated = {"id": "j", "due": "2020-01-01T00:00:00Z"}
+        event = {"specversion": "1.0", "id": "e-1", "source": "test", "type": "JobTick", "data": outdated}
+        (self.project / "tick.json").write_text(json.dumps(event))
+        self.shell("make send TO=charge-order FILE=tick.json")
+        self.read("applied")
+
+        skipped = self.shell("make skip BY=7d")
+        self.assertIn("Timers that fired: 3. Still waiting: 1.", skipped)
+        self.assertEqual([round(milliseconds(after) / 86_400_000) for after in re.findall(r"after (.*): JobTick", skipped)], [1, 3, 6])
+        for day in range(3):
+            self.assertRegex(self.read("next_day"), f"{first + timedelta(day):%F}.* -> .*{first + timedelta(day + 1):%F}")
 
 
 if __name__ == "__main__":
