@@ -46,8 +46,9 @@ struct Tour {
 
 async fn book(event: Message<SeatsRequested>, reads: Reads, tours: Table) -> Result<Effects, HandlerError> {
     let tour: Tour = reads.require(&tours, &event.tour_id).await?;
-    // The request may have overtaken the event that opens the tour.
-    if tour.status == Status::Planned {
+    // The request may have overtaken the event that opens the tour, so it waits for up to a day.
+    let age = event.now().duration_since(event.occurred_at().unwrap_or(event.now()));
+    if tour.status == Status::Planned && age.as_hours() < 24 {
         return Err(HandlerError::transient("the tour is not open yet"));
     }
     let is_open = [Status::Open, Status::Confirmed].contains(&tour.status);
@@ -158,6 +159,15 @@ fn of_two_requests_that_cross_or_overtake_the_opening_only_one_gets_the_last_sea
             assert_eq!((&run.item("tours", "t")["booked"], run.events::<SeatsRefused>().len()), (&json!(6), 1));
         });
     }
+}
+
+#[test]
+fn a_request_for_a_tour_that_never_opens_is_refused_instead_of_quarantined() {
+    system(json!({})).seeds([0]).run(|run| {
+        run.publish(request(1));
+        run.settle();
+        assert_eq!(run.events::<SeatsRefused>().len(), 1);
+    });
 }
 
 #[test]

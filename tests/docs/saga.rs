@@ -44,50 +44,59 @@ struct RefundDue {
 }
 oncebox::event!(RefundDue = "RefundDue", aggregate "Order", id order_id);
 
-#[derive(Default, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Saga {
+    order_id: String,
     is_paid: bool,
     is_packed: bool,
+    has_timer: bool,
     has_ended: bool,
 }
 
+async fn read(order_id: &str, reads: &Reads, sagas: &Table) -> Result<Saga, HandlerError> {
+    let found = reads.get_item(sagas, order_id).await?;
+    Ok(found.unwrap_or(Saga { order_id: order_id.into(), ..Saga::default() }))
+}
+
 async fn paid(event: Message<OrderPaid>, reads: Reads, sagas: Table) -> Result<Effects, HandlerError> {
-    let saga: Saga = reads.get_item(&sagas, &event.order_id).await?.unwrap_or_default();
+    let mut saga = read(&event.order_id, &reads, &sagas).await?;
     if saga.is_paid {
         return Err(HandlerError::permanent("the order is paid already, so refund this payment"));
     }
+    saga.is_paid = true;
     if saga.has_ended {
-        let refund = RefundDue { order_id: event.order_id.clone() };
-        return Ok(Effects::new().apply(sagas.item(&event.order_id).set("is_paid", true)).emit(refund));
+        return Ok(Effects::new().apply(sagas.put(&saga)).emit(RefundDue { order_id: saga.order_id }));
     }
-    advance(event.order_id.clone(), &Saga { is_paid: true, ..saga }, &sagas)
+    advance(saga, &sagas)
 }
 
 async fn packed(event: Message<OrderPacked>, reads: Reads, sagas: Table) -> Result<Effects, HandlerError> {
-    let saga: Saga = reads.get_item(&sagas, &event.order_id).await?.unwrap_or_default();
-    advance(event.order_id.clone(), &Saga { is_packed: true, ..saga }, &sagas)
+    let saga = read(&event.order_id, &reads, &sagas).await?;
+    advance(Saga { is_packed: true, ..saga }, &sagas)
 }
 
-fn advance(order_id: String, saga: &Saga, sagas: &Table) -> Result<Effects, HandlerError> {
+fn advance(mut saga: Saga, sagas: &Table) -> Result<Effects, HandlerError> {
+    // No refund here, because `OrderFailed` may already have requested it.
     if saga.has_ended {
         return Err(HandlerError::permanent("the order has ended, so undo this step"));
     }
-    let is_ready = saga.is_paid && saga.is_packed;
-    let steps = sagas.item(&order_id).set("is_paid", saga.is_paid).set("is_packed", saga.is_packed);
-    let effects = Effects::new().apply(steps.set("has_ended", is_ready));
-    Ok(if is_ready {
-        effects.cancel::<WaitEnded>(&order_id, "wait").emit(OrderReady { order_id })
-    } else {
-        effects.schedule("wait", Duration::from_secs(3600), WaitEnded { order_id })
-    })
+    let (order_id, mut effects) = (saga.order_id.clone(), Effects::new());
+    if saga.is_paid && saga.is_packed {
+        saga.has_ended = true;
+        effects = effects.cancel::<WaitEnded>(&order_id, "wait").emit(OrderReady { order_id });
+    } else if !saga.has_timer {
+        saga.has_timer = true;
+        effects = effects.schedule("wait", Duration::from_hours(1), WaitEnded { order_id });
+    }
+    Ok(effects.apply(sagas.put(&saga)))
 }
 
 async fn time_out(event: Message<WaitEnded>, reads: Reads, sagas: Table) -> Result<Effects, HandlerError> {
     let saga: Option<Saga> = reads.get_item(&sagas, &event.order_id).await?;
     let Some(saga) = saga.filter(|saga| !saga.has_ended) else { return Ok(Effects::new()) };
     let failed = OrderFailed { order_id: event.order_id.clone(), needs_refund: saga.is_paid };
-    Ok(Effects::new().apply(sagas.item(&event.order_id).set("has_ended", true)).emit(failed))
+    Ok(Effects::new().apply(sagas.put(&Saga { has_ended: true, ..saga })).emit(failed))
 }
 
 pub fn fulfilment(env: &Env) -> impl Function {
@@ -210,4 +219,27 @@ fn a_saga_keeps_the_other_attributes_of_its_item() {
         .when(&OrderPacked { order_id: "o-1".into() })
         .then_emitted(|ready: &OrderReady, _| assert_eq!(ready.order_id, "o-1"))
         .then_has("sagas", "o-1", &order);
+}
+
+#[test]
+fn a_repeated_step_does_not_extend_the_hour() {
+    system().seeds([0, 1]).run(|shop| {
+        for _ in 0..2 {
+            shop.publish(&OrderPacked { order_id: "o-1".into() });
+            shop.wait(Duration::from_mins(40));
+        }
+        assert_eq!(shop.events::<OrderFailed>().len(), 1);
+    });
+}
+
+/// The changelog's step keeps such rows.
+#[test]
+fn a_saga_whose_item_lacks_has_timer_still_ends() {
+    let waiting =
+        serde_json::json!({"order_id": "o-1", "is_paid": true, "is_packed": false, "has_ended": false});
+    let given = Given::new().strict().table("sagas", ["order_id"]).put("sagas", waiting);
+    given
+        .function(fulfilment)
+        .when(&OrderPacked { order_id: "o-1".into() })
+        .then_emitted(|ready: &OrderReady, _| assert_eq!(ready.order_id, "o-1"));
 }

@@ -32,11 +32,19 @@ impl Product {
     }
 
     pub fn write_to(&self, table: &Table) -> Write {
+        // The compiler reports a new field here. Without its write, it would outlast a deletion.
+        let Self {
+            sku,
+            version,
+            name,
+            category,
+            tags,
+        } = self;
         // Without `StringSet`, `set` would store a list. DynamoDB refuses an empty set.
-        let tags = (!self.tags.is_empty()).then_some(StringSet(&self.tags));
-        let write = table.item(&self.sku).set("version", self.version);
-        let write = set_or_remove(write, "name", &self.name);
-        let write = set_or_remove(write, "category", &self.category);
+        let tags = (!tags.is_empty()).then_some(StringSet(tags));
+        let write = table.item(sku).set("version", version);
+        let write = set_or_remove(write, "name", name);
+        let write = set_or_remove(write, "category", category);
         set_or_remove(write, "tags", &tags)
     }
 }

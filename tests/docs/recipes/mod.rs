@@ -2,6 +2,7 @@
 
 mod daily_job;
 mod gapless_numbers;
+mod index_keys;
 mod monthly_job;
 mod monthly_plan;
 mod once_per_order;

@@ -49,3 +49,16 @@ fn each_month_begins_once_also_after_a_crash_and_a_late_repeat() {
         assert_eq!(months, ["2027-01", "2027-02"]);
     });
 }
+
+#[test]
+fn the_schedule_begins_a_month_once_after_an_outage_of_four_days() {
+    assert!(include_str!("../../../docs/how-to/run-a-monthly-job.md").contains("cron(0 * 1-7 * ? *)"));
+    Given::new().strict().system().seeds([0]).run(|run| {
+        (5..=7).for_each(|day| invoke(run, &format!("2027-02-0{day}T00:00:00Z")));
+        run.settle();
+        assert_eq!(
+            Vec::from_iter(run.events::<MonthBegan>().into_iter().map(|event| event.month)),
+            ["2027-02"]
+        );
+    });
+}

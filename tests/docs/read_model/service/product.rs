@@ -22,9 +22,11 @@ impl Product {
     }
 
     pub fn write_to(&self, table: &Table) -> Write {
-        let write = table.item(&self.sku).set("version", self.version);
-        let write = set_or_remove(write, "name", &self.name);
-        set_or_remove(write, "category", &self.category)
+        // The compiler reports a new field here. Without its write, it would outlast a deletion.
+        let Self { sku, version, name, category } = self;
+        let write = table.item(sku).set("version", version);
+        let write = set_or_remove(write, "name", name);
+        set_or_remove(write, "category", category)
     }
 }
 
