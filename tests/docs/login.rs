@@ -1,4 +1,4 @@
-//! The login and the sign-up of docs/how-to/producer.md.
+//! examples/login/README.md
 
 use std::time::Duration;
 

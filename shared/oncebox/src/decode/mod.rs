@@ -53,6 +53,15 @@
 //! stream, use
 //! `.id("/eventID").event_type("/eventName").time("/dynamodb/ApproximateCreationDateTime").data("/dynamodb")`.
 //!
+//! # Several events in one message
+//! Each event of a message counts separately in the metrics. On a standard queue, the events can share a transaction. On a FIFO
+//! queue, the later events of the message wait for an event that must be retried, but not for one that has failed permanently.
+//! When no retry is left to do, the message moves to quarantine if one of its events has failed permanently, or has failed for the
+//! whole retry window.
+//!
+//! If an invocation runs out of time in a message with many events, the next delivery continues with the remaining events. With a
+//! longer function timeout, such a message needs fewer deliveries. The tenth delivery of a message triggers an alarm.
+//!
 //! # Accepted forms
 //! The consumer accepts the following forms, and recognises a copy of an event in any of them:
 //!
