@@ -147,6 +147,7 @@ fn count_swaps(mutant: Option<Mutant>) -> ExitCode {
         ] {
             total.count(name, count as u64);
         }
+        total.count("trace", ordered.trace >> 32);
         for problem in [Problem::OutOfOrder, Problem::Lost, Problem::Stuck, Problem::NoAlarm] {
             total
                 .count(problem.name(), ordered.findings.iter().filter(|found| found.problem == problem).count() as u64);

@@ -109,6 +109,8 @@ pub struct Ordered {
     pub shared: usize,
     /// Sweeps whose backlog has raised the alarm.
     pub alarms: usize,
+    /// A hash of every request to DynamoDB, with its time.
+    pub trace: u64,
     /// What must not happen.
     pub findings: Vec<Finding>,
 }
@@ -279,6 +281,7 @@ async fn audit(world: &Arc<World>) -> Ordered {
         swept: swept.len(),
         shared: heads.filter(|head| commits_of(head) > 1).count(),
         alarms: sweeps.iter().filter(|sweep| sweep.raises_alarm).count(),
+        trace: world.journal.trace(),
         findings: problems.into_iter().map(finding).collect(),
     }
 }
