@@ -15,11 +15,7 @@ use crate::outbox::{Destination, Head, InvalidRoutes, Routes, Row, names};
 use crate::quarantine::QuarantinedMessage;
 use crate::quarantine::age::{FIRST_ARRIVAL, Undated};
 use crate::quarantine::table::{Entry, Quarantine, QuarantineError};
-use crate::relay::Publisher;
-use crate::relay::chunks::chunks;
-use crate::relay::health::Health;
-use crate::relay::publication::{Blocked, Outcome, Publication, RowState};
-use crate::relay::sender::Sender;
+use crate::relay::{Blocked, Health, Outcome, Publication, Publisher, RowState, Sender, chunks};
 use crate::time::Deadline;
 
 /// The default pace, in rows per second.

@@ -9,7 +9,7 @@ use crate::dynamodb::Item;
 use crate::dynamodb::store::attributes::Attributes;
 use crate::event::order::Arrival;
 use crate::outbox::{Row, names};
-use crate::relay::order::{Rank, in_order};
+use crate::relay::{Order, Rank, in_order};
 
 /// An item in the order of a replay.
 pub(super) struct OrderedItem<'a> {
@@ -47,6 +47,8 @@ fn sorted(aggregate: &[Item], need_order: impl Fn(&Item) -> bool) -> Vec<(usize,
     for (place, item) in places.into_iter().zip(ordered) {
         *place = item;
     }
-    let rank = |item: &Item| Row::read(item).ok().filter(|_| need_order(item)).map(|row| Rank::of(&row, false));
+    let rank = |item: &Item| {
+        Row::read(item).ok().filter(|_| need_order(item)).map(|row| Rank::of(&row, Order::of(&row, false), true))
+    };
     in_order(all.into_iter().map(|step| (step, rank(step.1).unwrap_or_default())).collect(), Arrival::InOrder)
 }

@@ -3,8 +3,8 @@ use jiff::Timestamp;
 use crate::dynamodb::Item;
 use crate::dynamodb::store::attributes::Attributes;
 use crate::event::Envelope;
-use crate::outbox::head::split_position;
 use crate::outbox::{Row, names};
+use crate::relay::Order;
 
 /// An event in the outbox table.
 #[derive(Clone, PartialEq, Eq, derive_more::Debug)]
@@ -35,6 +35,9 @@ pub struct StoredEvent {
     /// Sorts the events of an aggregate in the order of their commits. Only an event of a FIFO destination in format 10 has it, once
     /// the relay has received that event.
     pub commit_order: Option<String>,
+    /// What orders the event at a FIFO destination. This is not a stable interface.
+    #[doc(hidden)]
+    pub order: Order,
 }
 
 impl StoredEvent {
@@ -46,13 +49,15 @@ impl StoredEvent {
         row.created_at = item.number::<f64>(names::CREATED_AT).unwrap_or_default() as i64;
         let event = Envelope::parse(&row.body).ok();
         let occurred_at = event.as_ref().and_then(|event| event.occurred_at().ok().flatten());
+        let order = Order::of(&row, false);
         Some(Self {
+            order,
             key: event.as_ref().map(Envelope::key),
             occurred_at,
             created_at: row.written_at().or(occurred_at).map(Timestamp::as_millisecond).unwrap_or_default(),
             published_at: Row::published_at(item),
             accepted: row.accepted.unwrap_or_default(),
-            commit_order: row.stream_position.filter(|position| split_position(position).is_some()),
+            commit_order: row.stream_position.filter(|_| order == Order::HeadPosition),
             aggregate: row.aggregate,
             event_id: row.event_id,
             event_type: row.event_type,

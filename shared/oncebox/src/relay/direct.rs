@@ -87,8 +87,7 @@ impl DirectPublisher for Direct {
             crate::support::fault::point("producer-after-publish");
             let mut table = OutboxTable::new(outbox.database.clone(), Arc::clone(&outbox.table), "producer");
             table.keep_days = outbox.keep_days;
-            let finished =
-                table.finish(&publications, BTreeSet::new(), deadline, |publication| publication.has_progress()).await;
+            let finished = table.finish(&publications, BTreeSet::new(), deadline).await;
             crate::support::fault::point("producer-after-delete");
             if let Some((position, reason)) = finished.unfinished.first() {
                 let event_id = rows.get(*position).map(|row| &row.event_id);

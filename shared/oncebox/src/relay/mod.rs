@@ -18,19 +18,19 @@
 
 #[cfg(feature = "aws")]
 mod aws_publisher;
-pub(crate) mod chunks;
+mod chunks;
 mod config;
 mod direct;
 mod due;
 mod firing;
-pub(crate) mod health;
-pub(crate) mod order;
-pub(crate) mod publication;
+mod health;
+mod order;
+mod publication;
 mod publisher;
 #[expect(clippy::module_inception, reason = "the relay itself")]
 mod relay;
 mod row_changes;
-pub(crate) mod sender;
+mod sender;
 mod stream;
 mod sweep;
 mod sweeper;
@@ -40,7 +40,16 @@ pub use crate::lambda::InvocationError;
 #[cfg(feature = "aws")]
 pub(crate) use aws_publisher::AwsPublisher;
 pub use config::Config;
+#[doc(hidden)]
+pub use order::Order;
 pub use publisher::{OutboundMessage, PublishError, Publisher};
 pub use relay::{Relay, serve};
 pub use sweep::Swept;
 pub use sweeper::{Sweeper, serve_sweeper};
+
+// A replay publishes rows in the same way.
+pub(crate) use chunks::chunks;
+pub(crate) use health::Health;
+pub(crate) use order::{Rank, in_order};
+pub(crate) use publication::{Blocked, Outcome, Publication, RowState};
+pub(crate) use sender::Sender;

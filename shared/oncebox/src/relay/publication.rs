@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use super::order::Order;
 use super::stream::Place;
 use crate::outbox::{Destination, Row, head};
 
@@ -18,6 +19,7 @@ pub(crate) struct Publication<'a> {
     /// Empty if the row has no route, so that it stays in the outbox until it has one.
     pub(super) destinations: &'a [Destination],
     pub(crate) states: Vec<RowState>,
+    pub(super) order: Order,
     /// The row's place in the stream, which only the relay knows.
     pub(super) place: Option<Place<'a>>,
 }
@@ -55,7 +57,13 @@ impl<'a> Publication<'a> {
             false if row.has_unreadable_attributes => RowState::Rejected(UNREADABLE_ATTRIBUTES.to_owned()),
             false => RowState::Unsent,
         };
-        Self { row, destinations, states: destinations.iter().map(state).collect(), place: None }
+        let states = destinations.iter().map(state).collect();
+        Self { row, destinations, states, order: Order::of(row, false), place: None }
+    }
+
+    /// Adds the record from which the relay has the row.
+    pub(super) fn at(self, place: Place<'a>) -> Self {
+        Self { order: Order::of(self.row, place.in_head.is_some()), place: Some(place), ..self }
     }
 
     /// Makes the row wait at the destinations that have not accepted an earlier row of its aggregate.
@@ -111,10 +119,6 @@ impl<'a> Publication<'a> {
         self.destinations.iter().zip(&self.states)
     }
 
-    pub(super) fn has_fifo(&self) -> bool {
-        self.destinations.iter().any(Destination::is_fifo)
-    }
-
     pub(super) fn lacks_fifo(&self) -> bool {
         self.missing_fifo().next().is_some()
     }
@@ -136,24 +140,32 @@ impl<'a> Publication<'a> {
     /// Returns the position that a replay to a FIFO destination needs, if it is not stored yet. While such a destination lacks the
     /// row, it has none, because the rows that wait must get their positions in order.
     pub(super) fn position_for_replays(&self) -> Option<String> {
-        let is_needed = self.is_from_head() || self.row.sequence.is_none() && self.has_fifo();
+        let is_needed = self.order == Order::ReceivedHead
+            || self.row.sequence.is_none() && self.destinations.iter().any(Destination::is_fifo);
         self.new_stream_position().filter(|_| is_needed && !self.lacks_fifo())
     }
 
-    /// Returns whether a head lists the row, and the row does not say where that head is in the stream.
-    pub(super) fn is_ordered_only_by_stream(&self) -> bool {
-        self.row.commit_position.is_some() && self.row.stream_position.is_none()
+    /// Returns whether Lambda must deliver the row again, because a FIFO destination needs it first or the time ran out.
+    pub(super) fn needs_redelivery(&self) -> bool {
+        self.lacks_fifo() || self.states.contains(&RowState::Unsent)
     }
 
     /// Returns whether the sweeper would wait for the relay, unless the relay records the row's result now. If a FIFO destination
     /// lacks the row, Lambda delivers its record again anyway.
     pub(super) fn must_be_recorded(&self) -> bool {
-        self.place.is_some() && self.is_ordered_only_by_stream() && !self.lacks_fifo()
+        let is_listed = matches!(self.order, Order::ReceivedHead | Order::AwaitsRelay | Order::Passed);
+        self.place.is_some() && is_listed && !self.lacks_fifo()
     }
 
-    /// Returns whether the relay has received the row from its head, and so in the order of the commits.
-    pub(super) fn is_from_head(&self) -> bool {
-        self.place.is_some_and(|place| place.in_head.is_some())
+    /// Returns whether to store who has accepted an unfinished row. With an empty list, the relay says that it has
+    /// [passed](Order::Passed) the row. So until its FIFO destinations have it, nobody else fills that list or empties it.
+    pub(super) fn stores_accepted(&self) -> bool {
+        match self.order {
+            _ if self.place.is_some() => self.has_progress() || self.row.accepted.is_none() && !self.needs_redelivery(),
+            Order::Passed if self.lacks_fifo() => false,
+            Order::AwaitsRelay if self.lacks_fifo() && self.accepted().is_empty() => false,
+            _ => self.has_progress(),
+        }
     }
 
     pub(super) fn has_error(&self) -> bool {

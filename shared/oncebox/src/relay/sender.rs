@@ -297,26 +297,19 @@ fn groups<'a>(publications: &[Publication<'a>], destination: &Destination, arriv
     let group = |rows| RowSequence { rows, attempts: 0, retry_at: now };
     let missing = publications.iter().enumerate().filter_map(|(index, publication)| {
         let (_, state) = publication.pairs().find(|(other, _)| *other == destination)?;
-        (*state != RowState::Accepted).then_some((index, publication.row, *state == RowState::Unsent))
+        let sent = (*state == RowState::Unsent).then_some((index, publication.row));
+        (*state != RowState::Accepted).then_some((publication, sent))
     });
     if !destination.is_fifo() {
-        let unsent = missing.filter(|(_, _, is_unsent)| *is_unsent);
-        return unsent.map(|(index, row, _)| group(VecDeque::from([(index, row)]))).collect();
+        return missing.filter_map(|(_, sent)| Some(group(VecDeque::from([sent?])))).collect();
     }
-    let mut aggregates: BTreeMap<&str, Vec<(usize, &'a Row, bool)>> = BTreeMap::new();
-    for missing in missing {
-        aggregates.entry(&missing.1.aggregate).or_default().push(missing);
+    let mut aggregates: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+    for (Publication { row, order, .. }, sent) in missing {
+        aggregates.entry(&row.aggregate).or_default().push((sent, Rank::of(row, *order, sent.is_some())));
     }
-    let ordered = aggregates.into_values().map(|rows| {
-        let rank = |(index, row, is_unsent): (usize, &Row, bool)| {
-            let waits_for_head = !is_unsent && row.commit_position.is_some();
-            Rank::of(row, waits_for_head || publications.get(index).is_some_and(Publication::is_from_head))
-        };
-        let rows = in_order(rows.into_iter().map(|row| (row, rank(row))).collect(), arrival);
-        // The rows behind one that waits must wait too.
-        let sent = rows.into_iter().take_while(|(_, _, is_unsent)| *is_unsent);
-        group(sent.map(|(index, row, _)| (index, row)).collect())
-    });
+    // The rows behind one that waits must wait too.
+    let sent_rows = |rows| in_order(rows, arrival).into_iter().map_while(|sent| sent).collect();
+    let ordered = aggregates.into_values().map(sent_rows).map(group);
     ordered.filter(|group| !group.rows.is_empty()).collect()
 }
 

@@ -9,12 +9,9 @@
 //! A sweep claims no rows. Claims would let several sweepers share the work, but they cost a write per row, and need
 //! rules for expired claims. If two sweeps overlap, they publish the same events, and consumers recognise the copies.
 //!
-//! A FIFO destination gets rows in the order of the stream, which the relay stores in rows that wait or are kept. Only the stream
-//! knows the order of the other rows that a head lists. A sweep leaves those to the relay for as long as the stream keeps records,
-//! because a delay raises an alarm and a swap does not. That holds with a sequence too, because the event of a timer has none.
-//!
-//! Rows without a head, and rows that the stream has lost, go by sequence, or else by event id, which is the order in which their
-//! commits began. After an outage, a sweep gives the relay `SWEEP_AFTER_SECONDS` to receive those that have no sequence.
+//! [`Order`] says what gives a row its place at a FIFO destination. A sweep leaves a row that awaits the relay to it for as long as the
+//! stream keeps records, because a delay raises an alarm and a swap does not. That holds with a sequence too, because the event of
+//! a timer has none. After an outage, the relay also gets `SWEEP_AFTER_SECONDS` to receive the rows that only their arrival orders.
 //!
 //! A sweep also deletes the heads that it finds. The index of a table that keeps rows has none, and the TTL removes those.
 
@@ -30,6 +27,7 @@ use jiff::Timestamp;
 
 use super::chunks::{Chunk, chunks};
 use super::health::Health;
+use super::order::Order;
 use super::publication::{Blocked, Publication};
 use super::sender::{MIN_TIME, Sender};
 use super::table::OutboxTable;
@@ -401,7 +399,7 @@ impl Job {
         sender.publish(&mut publications, send_deadline, health).await;
         let is_out_of_time = send_deadline.remaining(table.database.now()) < MIN_TIME;
         let heads = self.heads.iter().map(String::as_str).collect();
-        let finished = table.finish(&publications, heads, self.deadline, stores_accepted).await;
+        let finished = table.finish(&publications, heads, self.deadline).await;
         let is_cut_short = is_out_of_time && !finished.unfinished.is_empty();
         let mut swept = Swept { published: finished.published, quarantined: finished.quarantined, ..Swept::default() };
         let mut failures = Vec::new();
@@ -441,16 +439,15 @@ impl Job {
         };
         // A row must not wait because its time is wrong.
         let is_old = row.age(now).is_none_or(|age| age >= min_age);
-        let only_stream_has_order = row.sequence.is_none() && row.stream_position.is_none() && is_in_stream(row, now);
-        let is_due = |destination: &Destination| {
-            if destination.is_fifo() {
-                let is_left_to_relay = only_stream_has_order && self.catching_up.contains(destination);
-                is_old && !is_left_to_relay
-            } else {
-                is_old || row.accepted.is_some()
-            }
-        };
         let mut publication = Publication::new(row, settings.routes.destinations_of(row));
+        let only_stream_has_order = match publication.order {
+            Order::ReceivedHead | Order::HeadPosition | Order::RecordPosition | Order::Sequence => false,
+            Order::AwaitsRelay | Order::Passed | Order::Arrival => row.sequence.is_none() && is_in_stream(row, now),
+        };
+        let is_due = |destination: &Destination| match destination.is_fifo() {
+            true => is_old && !(only_stream_has_order && self.catching_up.contains(destination)),
+            false => is_old || row.accepted.is_some(),
+        };
         publication.hold_back(|destination| !is_due(destination));
         publication.behind(&self.start.blocked)
     }
@@ -462,7 +459,7 @@ impl Job {
 /// position waits too, if the scan has read it after a row that waits.
 fn leave_to_relay(publications: &mut [Publication<'_>], now: Timestamp) {
     let awaits_relay = |publication: &Publication<'_>| {
-        needs_order_of_stream(publication) && !is_passed(publication.row) && is_in_stream(publication.row, now)
+        publication.order == Order::AwaitsRelay && publication.lacks_fifo() && is_in_stream(publication.row, now)
     };
     let mut first_awaiting = HashMap::<&str, &str>::new();
     for Publication { row, .. } in publications.iter().filter(|publication| awaits_relay(publication)) {
@@ -478,23 +475,7 @@ fn leave_to_relay(publications: &mut [Publication<'_>], now: Timestamp) {
     }
 }
 
-fn needs_order_of_stream(publication: &Publication<'_>) -> bool {
-    publication.is_ordered_only_by_stream() && publication.lacks_fifo()
-}
-
 /// Returns whether the stream can still have the row's record.
 fn is_in_stream(row: &Row, now: Timestamp) -> bool {
     row.age(now).is_some_and(|age| age < STREAM_RETENTION)
-}
-
-/// Returns whether the relay has left the row to the sweeper without publishing it anywhere, as it does without a route.
-fn is_passed(row: &Row) -> bool {
-    row.accepted.as_ref().is_some_and(Vec::is_empty)
-}
-
-/// Returns whether to store who has accepted the row. An empty list says that the relay has passed the row. So until its FIFO
-/// destinations have it, a sweep neither fills that list nor empties it.
-fn stores_accepted(publication: &Publication<'_>) -> bool {
-    let changes_mark = is_passed(publication.row) || publication.accepted().is_empty();
-    publication.has_progress() && !(changes_mark && needs_order_of_stream(publication))
 }

@@ -92,7 +92,6 @@ impl OutboxTable {
         publications: &[Publication<'_>],
         heads: BTreeSet<&str>,
         deadline: Deadline,
-        stores_accepted: impl Fn(&Publication<'_>) -> bool,
     ) -> Finished {
         let (mut finished, required) = (Finished::default(), RequiredRows::default());
         let require = |publication: &Publication<'_>| {
@@ -119,7 +118,7 @@ impl OutboxTable {
                 }
                 Outcome::Rejected(reason) => rejected.push((index, publication, reason)),
                 Outcome::Unfinished(reason) => {
-                    if stores_accepted(publication) {
+                    if publication.stores_accepted() {
                         require(publication);
                         // If published rows are kept, this update can be what lets the sweeper find the row.
                         let retries = if self.keep_days == 0 { Retries::Few } else { Retries::UntilDeadline };
