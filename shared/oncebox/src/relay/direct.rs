@@ -89,14 +89,9 @@ impl DirectPublisher for Direct {
             table.keep_days = outbox.keep_days;
             let finished = table.finish(&publications, BTreeSet::new(), deadline).await;
             crate::support::fault::point("producer-after-delete");
-            if let Some((position, reason)) = finished.unfinished.first() {
-                let event_id = rows.get(*position).map(|row| &row.event_id);
-                tracing::warn!(
-                    events = finished.unfinished.len(),
-                    event_id,
-                    error = reason,
-                    "events were left to the relay"
-                );
+            if let Some((first, error)) = finished.unfinished.first() {
+                let events = finished.unfinished.len();
+                tracing::warn!(events, event_id = first.row.event_id, error, "events were left to the relay");
             }
             health.emit_metrics(outbox.database.now());
         })

@@ -1,7 +1,7 @@
 //! Sends the deletes and updates of outbox rows.
 //!
 //! A few throttled rows must not hold up their shard, so the sweeper publishes them again. If the whole table is throttled,
-//! that would add to its load, so the relay waits. It also waits for the [`RequiredRows`].
+//! that would add to its load, so the relay waits. It also waits for the rows that it [requires](RowWriter::require).
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -11,11 +11,12 @@ use aws_sdk_dynamodb::error::BuildError;
 use aws_sdk_dynamodb::types::Update;
 use futures::future;
 
+use super::publication::Publication;
 use super::sender::send_all;
 use crate::dynamodb::store::attempts::FEW_REFUSALS;
 use crate::dynamodb::store::attributes::Attributes;
 use crate::dynamodb::{Database, Item, WriteError};
-use crate::outbox::{Head, Row, names};
+use crate::outbox::{Head, names};
 use crate::support::sync::lock;
 use crate::telemetry::redacted_message;
 use crate::time::Deadline;
@@ -36,6 +37,7 @@ pub(super) enum Retries {
     UntilDeadline,
 }
 
+#[derive(Default)]
 pub(super) struct RowChanges {
     pub(super) deletes: Vec<Item>,
     pub(super) updates: Vec<(Result<Update, BuildError>, Retries)>,
@@ -47,42 +49,27 @@ impl RowChanges {
     }
 }
 
-/// The rows whose result the relay has yet to record, because the sweeper would otherwise leave them to the relay for a day.
-///
-/// A row leaves this set when DynamoDB applies its change, or refuses it for a reason that no retry ends.
-#[derive(Default)]
-pub(super) struct RequiredRows(Mutex<HashSet<(String, String)>>);
-
-impl RequiredRows {
-    pub(super) fn add(&self, row: &Row) {
-        lock(&self.0).insert(Self::id(&row.key()));
-    }
-
-    pub(super) fn contains(&self, key: &Item) -> bool {
-        lock(&self.0).contains(&Self::id(key))
-    }
-
-    fn remove(&self, key: &Item) {
-        lock(&self.0).remove(&Self::id(key));
-    }
-
-    fn id(key: &Item) -> (String, String) {
-        let part = |name| key.string(name).unwrap_or_default().into_owned();
-        (part(names::PK), part(names::SK))
-    }
-}
-
-#[derive(Clone, Copy)]
 pub(super) struct RowWriter<'a> {
-    pub(super) database: &'a Database,
-    pub(super) table: &'a str,
-    pub(super) deadline: Deadline,
-    pub(super) required: Option<&'a RequiredRows>,
+    database: &'a Database,
+    table: &'a str,
+    deadline: Deadline,
+    /// The rows whose result the relay has yet to record, because the sweeper would otherwise keep waiting for the relay. A row
+    /// leaves this set when DynamoDB applies its change, or refuses it for a reason that no retry ends.
+    required: Mutex<HashSet<(String, String)>>,
 }
 
-impl RowWriter<'_> {
+impl<'a> RowWriter<'a> {
+    pub(super) fn new(database: &'a Database, table: &'a str, deadline: Deadline) -> Self {
+        Self { database, table, deadline, required: Mutex::default() }
+    }
+
+    /// Retries the row's change until the deadline, if its result [must be recorded](Publication::must_be_recorded).
+    pub(super) fn require(&self, publication: &Publication<'_>) {
+        lock(&self.required).extend(publication.must_be_recorded().then(|| id(&publication.row.key())));
+    }
+
     /// Changes all rows, or at least three quarters of them if some are throttled.
-    pub(super) async fn apply(self, changes: RowChanges) {
+    pub(super) async fn apply(&self, changes: RowChanges) {
         let rows = changes.len();
         let applied = async {
             let left = self.send(changes, Retries::Few).await;
@@ -96,7 +83,7 @@ impl RowWriter<'_> {
     }
 
     /// Gives each change at least `retries`, and returns those that have failed.
-    async fn send(self, changes: RowChanges, retries: Retries) -> RowChanges {
+    async fn send(&self, changes: RowChanges, retries: Retries) -> RowChanges {
         let deletes = changes.deletes.chunks(MAX_DELETES).map(|keys| self.delete(keys, retries));
         let updates = changes.updates.into_iter().map(|(update, needed)| async move {
             (!self.update(&update, retries.max(needed)).await).then_some((update, needed))
@@ -108,7 +95,7 @@ impl RowWriter<'_> {
 
     /// Returns the rows that were not deleted. A head gets only one attempt, because the commits of a busy aggregate keep holding it,
     /// and the sweeper deletes it too.
-    async fn delete(self, keys: &[Item], retries: Retries) -> Vec<Item> {
+    async fn delete(&self, keys: &[Item], retries: Retries) -> Vec<Item> {
         let (mut keys, mut attempts) = (Cow::Borrowed(keys), 0_u32);
         loop {
             let response = self.database.read(|| self.database.store().delete_batch(self.table, keys.to_vec())).await;
@@ -144,7 +131,7 @@ impl RowWriter<'_> {
     }
 
     /// Returns `false` if the row may still need the update.
-    pub(super) async fn update(self, update: &Result<Update, BuildError>, retries: Retries) -> bool {
+    pub(super) async fn update(&self, update: &Result<Update, BuildError>, retries: Retries) -> bool {
         let error = match update {
             Ok(update) => match self.send_update(update, retries).await {
                 Ok(()) => return true,
@@ -158,7 +145,7 @@ impl RowWriter<'_> {
         false
     }
 
-    async fn send_update(self, update: &Update, retries: Retries) -> Result<(), WriteError> {
+    async fn send_update(&self, update: &Update, retries: Retries) -> Result<(), WriteError> {
         let database = match retries {
             Retries::Few if !self.is_required(&update.key) => &self.database.with_few_refusals(),
             Retries::Few | Retries::UntilDeadline => self.database,
@@ -170,13 +157,16 @@ impl RowWriter<'_> {
         result
     }
 
-    fn is_required(self, key: &Item) -> bool {
-        self.required.is_some_and(|rows| rows.contains(key))
+    pub(super) fn is_required(&self, key: &Item) -> bool {
+        lock(&self.required).contains(&id(key))
     }
 
-    fn settle(self, key: &Item) {
-        if let Some(rows) = self.required {
-            rows.remove(key);
-        }
+    fn settle(&self, key: &Item) {
+        lock(&self.required).remove(&id(key));
     }
+}
+
+fn id(key: &Item) -> (String, String) {
+    let part = |name| key.string(name).unwrap_or_default().into_owned();
+    (part(names::PK), part(names::SK))
 }

@@ -403,8 +403,7 @@ impl Job {
         let is_cut_short = is_out_of_time && !finished.unfinished.is_empty();
         let mut swept = Swept { published: finished.published, quarantined: finished.quarantined, ..Swept::default() };
         let mut failures = Vec::new();
-        for (index, reason) in finished.unfinished {
-            let Some(publication) = publications.get(index) else { continue };
+        for (publication, reason) in finished.unfinished {
             swept.backlog_age = swept.backlog_age.max(publication.row.age(now).or(Some(UNKNOWN_AGE)));
             if publication.has_error() || publication.destinations.is_empty() {
                 swept.failed += 1;
@@ -413,13 +412,8 @@ impl Job {
                 swept.waiting += 1;
             }
         }
-        JobResult {
-            job: self,
-            swept,
-            blocked: publications.iter().flat_map(Publication::blocks).collect(),
-            is_cut_short,
-            failures,
-        }
+        let blocked = publications.iter().flat_map(Publication::blocks).collect();
+        JobResult { job: self, swept, blocked, is_cut_short, failures }
     }
 
     /// Selects the destinations to which the row is sent now. The relay leaves only standard destinations to the

@@ -7,7 +7,7 @@ use aws_sdk_dynamodb::types::{AttributeValue, Delete, TransactWriteItem, Update}
 use futures::future;
 
 use super::publication::{Outcome, Publication};
-use super::row_changes::{CONCURRENT_REQUESTS, CONCURRENT_UPDATES, RequiredRows, Retries, RowChanges, RowWriter};
+use super::row_changes::{CONCURRENT_REQUESTS, CONCURRENT_UPDATES, Retries, RowChanges, RowWriter};
 use super::sender::send_all;
 use crate::dynamodb::store::attributes::{UpdateExpression, number, string};
 use crate::dynamodb::{Database, WriteError};
@@ -41,16 +41,18 @@ pub(super) struct OutboxTable {
 }
 
 /// How the rows of an invocation or page ended.
-#[derive(Debug, Default)]
-pub(super) struct Finished {
+#[derive(Default)]
+pub(super) struct Finished<'a> {
     pub(super) published: usize,
     /// Rows that were moved to quarantine, or may have been.
     pub(super) quarantined: usize,
-    /// Positions of the rows that are still unpublished, and why.
-    pub(super) unfinished: Vec<(usize, String)>,
-    /// Positions of the rows whose result must be recorded, but whose write was throttled or has timed out.
-    pub(super) unrecorded: Vec<usize>,
+    /// The rows that are still unpublished, and why.
+    pub(super) unfinished: Vec<(&'a Publication<'a>, String)>,
+    /// The rows whose result must be recorded, but whose write was throttled or has timed out.
+    pub(super) unrecorded: Vec<&'a Publication<'a>>,
 }
+
+type Moves<'a> = Vec<(&'a Publication<'a>, Move)>;
 
 /// How the move of a row to quarantine ended.
 enum Move {
@@ -61,113 +63,99 @@ enum Move {
     Failed(String),
 }
 
-impl Finished {
-    fn count_move(&mut self, index: usize, result: Move) {
-        match result {
-            Move::Done => self.quarantined += 1,
-            Move::Unknown(doubt) => {
-                // If the row was moved, no later attempt counts it, and the alarm would stay silent. If it was not, it must be
-                // retried.
-                self.quarantined += 1;
-                self.unfinished.push((index, format!("perhaps not quarantined: {doubt}")));
-            }
-            Move::Failed(reason) => self.unfinished.push((index, format!("not quarantined: {reason}"))),
-        }
-    }
-}
-
 impl OutboxTable {
     pub(super) fn new(database: Database, name: Arc<str>, owner: &str) -> Self {
         Self { database, name, owner: owner.into(), quarantine: None, keep_days: 0 }
     }
 
-    /// Removes published rows from the backlog and quarantines rejected ones. In each other row for which
-    /// `stores_accepted` returns `true`, it stores which destinations have accepted the event, so that they do not receive
-    /// it again.
+    /// Removes a row from the backlog only if every destination has accepted it, or together with its move to quarantine.
     ///
     /// If a row cannot be changed, its event is published again later, with the same id. The `heads` of these aggregates are deleted
     /// in the same requests.
-    pub(super) async fn finish(
+    pub(super) async fn finish<'a>(
         &self,
-        publications: &[Publication<'_>],
+        publications: &'a [Publication<'a>],
         heads: BTreeSet<&str>,
         deadline: Deadline,
-    ) -> Finished {
-        let (mut finished, required) = (Finished::default(), RequiredRows::default());
-        let require = |publication: &Publication<'_>| {
-            if publication.must_be_recorded() {
-                required.add(publication.row);
-            }
-        };
-        let (mut deletes, mut updates, mut copies, mut rejected) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-
-        // Decide what happens to each row.
-        for (index, publication) in publications.iter().enumerate() {
+    ) -> Finished<'a> {
+        let (mut finished, writer) = (Finished::default(), self.writer(deadline));
+        let (mut changes, mut copies, mut rejected) = (RowChanges::default(), Vec::new(), Vec::new());
+        for publication in publications {
             match publication.outcome() {
                 Outcome::Published => {
+                    writer.require(publication);
+                    self.remove(publication, &mut changes, &mut copies);
                     finished.published += 1;
-                    tracing::debug!(event_id = publication.row.event_id, "event published");
-                    require(publication);
-                    if self.keep_days == 0 {
-                        deletes.push(publication.row.key());
-                    } else if publication.row.is_deleted_by_producer() {
-                        copies.push(publication.row);
-                    } else {
-                        updates.push(self.keep_in_place(publication));
-                    }
                 }
-                Outcome::Rejected(reason) => rejected.push((index, publication, reason)),
+                Outcome::Rejected(reason) => rejected.push((publication, reason)),
                 Outcome::Unfinished(reason) => {
-                    if publication.stores_accepted() {
-                        require(publication);
-                        // If published rows are kept, this update can be what lets the sweeper find the row.
-                        let retries = if self.keep_days == 0 { Retries::Few } else { Retries::UntilDeadline };
-                        updates.push((self.store_accepted(publication), retries));
-                    }
-                    finished.unfinished.push((index, reason));
+                    self.note_progress(publication, &writer, &mut changes);
+                    finished.unfinished.push((publication, reason));
                 }
             }
         }
 
-        deletes.extend(heads.into_iter().map(Head::key));
-
-        // Write all rows at the same time. An outage of the quarantine table must not use up the time for other rows.
-        let quarantine_deadline = deadline.min(Deadline::after(self.database.now(), QUARANTINE_TIMEOUT));
-        let moves = rejected.into_iter().map(|(index, publication, reason)| async move {
-            (index, self.move_to_quarantine(publication, &reason, quarantine_deadline).await)
-        });
-        let moves = send_all(moves, CONCURRENT_REQUESTS);
-        let writer = RowWriter { required: Some(&required), ..self.writer(deadline) };
-        let changes = writer.apply(RowChanges { deletes, updates });
-        let ((), (), moved) = future::join3(changes, self.replace_by_copies(copies, deadline), moves).await;
-
-        // The sweeper repeats a failed move, but only if the row says that no FIFO destination waits for it.
-        let mut updates = Vec::new();
-        for (index, result) in moved {
-            let stays = publications.get(index).filter(|_| !matches!(result, Move::Done));
-            if let Some(publication) = stays.filter(|publication| publication.must_be_recorded()) {
-                required.add(publication.row);
-                updates.push((self.store_accepted(publication), Retries::UntilDeadline));
-            }
-            finished.count_move(index, result);
-        }
-        if !updates.is_empty() {
-            writer.apply(RowChanges { deletes: Vec::new(), updates }).await;
-        }
-
-        let is_unrecorded =
-            |publication: &Publication<'_>| publication.must_be_recorded() && required.contains(&publication.row.key());
-        let unrecorded = publications.iter().enumerate().filter(|(_, publication)| is_unrecorded(publication));
-        Finished { unrecorded: unrecorded.map(|(index, _)| index).collect(), ..finished }
+        // Write all rows at the same time.
+        changes.deletes.extend(heads.into_iter().map(Head::key));
+        let (copies, moves) = (self.replace_by_copies(copies, deadline), self.quarantine_all(rejected, deadline));
+        let ((), (), moves) = future::join3(writer.apply(changes), copies, moves).await;
+        self.record_moves(moves, &writer, &mut finished).await;
+        let unrecorded = publications.iter().filter(|one| one.must_be_recorded() && writer.is_required(&one.row.key()));
+        Finished { unrecorded: unrecorded.collect(), ..finished }
     }
 
-    /// Returns the update that marks a row as published, and how long it is retried.
-    fn keep_in_place(&self, publication: &Publication<'_>) -> (Result<Update, BuildError>, Retries) {
-        let position = publication.position_for_replays();
-        // The sweeper can repeat a failed update, unless only the stream has the position, or the producer can delete the row.
-        let is_repeatable = position.is_none() && !publication.row.is_direct;
-        let retries = if is_repeatable { Retries::Few } else { Retries::UntilDeadline };
-        (self.mark_published(publication.row, position), retries)
+    /// Deletes a published row. If rows are kept, it is marked as published, or added to those that need `copies`.
+    fn remove<'a>(&self, publication: &Publication<'a>, changes: &mut RowChanges, copies: &mut Vec<&'a Row>) {
+        let row = publication.row;
+        tracing::debug!(event_id = row.event_id, "event published");
+        if self.keep_days == 0 {
+            changes.deletes.push(row.key());
+        } else if row.is_deleted_by_producer() {
+            copies.push(row);
+        } else {
+            let position = publication.position_for_replays();
+            // The sweeper can repeat a failed update, unless only the stream has the position, or the producer can delete the row.
+            let retries = if position.is_none() && !row.is_direct { Retries::Few } else { Retries::UntilDeadline };
+            changes.updates.push((self.mark_published(row, position), retries));
+        }
+    }
+
+    /// Stores which destinations have accepted an unfinished row, so that they do not receive it again.
+    fn note_progress(&self, publication: &Publication<'_>, writer: &RowWriter<'_>, changes: &mut RowChanges) {
+        if publication.stores_accepted() {
+            writer.require(publication);
+            // If published rows are kept, this update can be what lets the sweeper find the row.
+            let retries = if self.keep_days == 0 { Retries::Few } else { Retries::UntilDeadline };
+            changes.updates.push((self.store_accepted(publication), retries));
+        }
+    }
+
+    /// Moves rows to quarantine. An outage of that table must not use up the time for other rows.
+    async fn quarantine_all<'a>(&self, rows: Vec<(&'a Publication<'a>, String)>, deadline: Deadline) -> Moves<'a> {
+        let end = deadline.min(Deadline::after(self.database.now(), QUARANTINE_TIMEOUT));
+        let moves =
+            rows.into_iter().map(|(row, why)| async move { (row, self.move_to_quarantine(row, &why, end).await) });
+        send_all(moves, CONCURRENT_REQUESTS).await
+    }
+
+    /// Counts the moves. The sweeper repeats a failed one, but only if the row says that no FIFO destination waits for it.
+    async fn record_moves<'a>(&self, moves: Moves<'a>, writer: &RowWriter<'_>, finished: &mut Finished<'a>) {
+        let mut changes = RowChanges::default();
+        for (publication, result) in moves {
+            // If a row was moved without an answer, no later attempt counts it, and the alarm would stay silent.
+            finished.quarantined += usize::from(!matches!(result, Move::Failed(_)));
+            let reason = match result {
+                Move::Done => continue,
+                Move::Unknown(doubt) => format!("perhaps not quarantined: {doubt}"),
+                Move::Failed(reason) => format!("not quarantined: {reason}"),
+            };
+            finished.unfinished.push((publication, reason));
+            if publication.must_be_recorded() {
+                writer.require(publication);
+                changes.updates.push((self.store_accepted(publication), Retries::UntilDeadline));
+            }
+        }
+        writer.apply(changes).await;
     }
 
     /// Keeps published rows under keys of their own, because the deletes of their producers can still arrive. An original is
@@ -228,7 +216,7 @@ impl OutboxTable {
     }
 
     fn writer(&self, deadline: Deadline) -> RowWriter<'_> {
-        RowWriter { database: &self.database, table: &self.name, deadline, required: None }
+        RowWriter::new(&self.database, &self.name, deadline)
     }
 
     fn mark_published(&self, row: &Row, stream_position: Option<String>) -> Result<Update, BuildError> {
