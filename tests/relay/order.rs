@@ -189,7 +189,7 @@ async fn rows_that_a_stuck_relay_has_not_received_wait_until_it_could_catch_up()
     }
 }
 
-/// A stream keeps its records for 24 hours.
+/// The sweeper waits for 23 hours.
 #[tokio::test(start_paused = true)]
 async fn rows_wait_for_a_stuck_relay_only_while_the_stream_alone_has_their_order() {
     let fixture = Fixture::new();
@@ -198,7 +198,7 @@ async fn rows_wait_for_a_stuck_relay_only_while_the_stream_alone_has_their_order
     assert_eq!(fixture.deliver().await.as_deref(), Some("a-1"));
     fixture.write_unnumbered("Fifo", &["b-1"]);
     fixture.write("Fifo", ["c-1"]);
-    for (hours, expected) in [(23, vec!["c-1"]), (2, vec!["c-1", "b-1"])] {
+    for (hours, expected) in [(22, vec!["c-1"]), (1, vec!["c-1", "b-1"])] {
         sleep(Duration::from_secs(hours * 3600)).await;
         fixture.sweep().await;
         assert_eq!(fixture.accepted_by(FIFO), expected);

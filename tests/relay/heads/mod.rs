@@ -26,7 +26,7 @@ use crate::fixture::{FIFO, Fixture, ROUTES, STANDARD};
 
 const HEAD: &str = "#head";
 const LATER: Duration = Duration::from_secs(600);
-const STREAM_RETENTION: Duration = Duration::from_hours(24);
+const RELAY_WAIT: Duration = Duration::from_hours(23);
 
 #[derive(Clone, Serialize, Deserialize)]
 struct Moved {
@@ -237,7 +237,7 @@ async fn the_sweeper_keeps_the_order_of_the_heads_after_an_outage_of_the_destina
 async fn a_sweep_and_a_replay_keep_the_order_of_a_commit_that_the_relay_has_missed() {
     let fixture = Fixture::keeping_rows();
     fixture.commit_moves("Fifo", &["a1", "a2", "a3"]).await;
-    sleep(STREAM_RETENTION).await;
+    sleep(RELAY_WAIT).await;
 
     fixture.sweeper().keep_published(7).sweep(fixture.deadline(20)).await.unwrap();
     let replayed = fixture.replay().rows_per_second(1).rows(&Selection::default(), None, LATER).await.unwrap();

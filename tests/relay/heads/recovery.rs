@@ -8,9 +8,9 @@ use oncebox::prelude::*;
 use oncebox::relay::{PublishError, Relay, Sweeper, Swept};
 use oncebox_testing::{Fault, Operation, StreamRecord, text};
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{HEAD, LATER, STREAM_RETENTION, down, id_of, moved};
+use super::{HEAD, LATER, RELAY_WAIT, down, id_of, moved};
 use crate::fixture::{FIFO, Fixture, STANDARD};
 
 impl Fixture {
@@ -53,7 +53,7 @@ async fn only_fifo_destinations_wait_for_a_relay_that_is_down_and_the_backlog_sh
         fixture.outbox_with_heads().commit(Transaction::new().emit(event)).await.unwrap();
     }
     let start = Instant::now();
-    for outage in [LATER, Duration::from_hours(23)] {
+    for outage in [LATER, RELAY_WAIT - 2 * LATER] {
         sleep(outage).await;
         let swept = fixture.sweep().await;
         assert_eq!((swept.published, swept.waiting), (0, 3));
@@ -70,9 +70,36 @@ async fn only_fifo_destinations_wait_for_a_relay_that_is_down_and_the_backlog_sh
 async fn the_sweeper_publishes_what_the_stream_has_lost() {
     let fixture = Fixture::new();
     fixture.commit_moves("Fifo", &["a1", "a2"]).await;
-    sleep(STREAM_RETENTION).await;
+    sleep(RELAY_WAIT).await;
     assert_eq!(fixture.sweep().await.published, 2);
     assert_eq!(fixture.moves_at(FIFO), ["a1", "a2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_25_hours_without_the_relay_events_with_sequences_arrive_in_order() {
+    let (fixture, mut names) = (Fixture::new(), Vec::new());
+    // One event every 40 seconds, around the oldest record that the stream has when the relay returns.
+    let (start, minute) = (Instant::now(), Duration::from_mins(1));
+    let times = Vec::from_iter((0..10).map(|index| 57 * minute + index * Duration::from_secs(40)));
+    for (time, sequence) in times.iter().zip(1..) {
+        sleep_until(start + *time).await;
+        let name = format!("a{sequence}");
+        let event = moved("Fifo", &name).sequence(sequence);
+        fixture.outbox_with_heads().commit(Transaction::new().emit(event)).await.unwrap();
+        names.push(name);
+    }
+    let lost = times.iter().filter(|time| **time < 60 * minute).count();
+    let heads = fixture.heads_and_rows().0;
+
+    // The last sweep is a minute before the relay returns.
+    for minutes in (23 * 60 + 55..24 * 60 + 5).chain([25 * 60 - 1]) {
+        sleep_until(start + minutes * minute).await;
+        fixture.sweep().await;
+    }
+    sleep(minute).await;
+    assert_eq!(fixture.handle_records(&heads[lost..]).await, None);
+    fixture.sweep().await;
+    assert_eq!(fixture.moves_at(FIFO), names);
 }
 
 /// That is what a scan returns if the relay stores both positions between two of its pages.

@@ -4,7 +4,8 @@
 //! that AWS allows: a row is applied up to 3 s after its commit, and the items of an aggregate are in different shards. The writers
 //! are producers, and handlers whose commits share transactions. With an odd seed, they number their events.
 //!
-//! In each run, the relay is also down for 10 minutes or 3 hours, while the sweeper runs.
+//! In each run, the relay is also down for 10 minutes or 3 hours, while the sweeper runs. In a few runs with sequences, it is down
+//! until the stream has lost some of its records.
 //!
 //! The oracle takes the order of the commits from the tables, and does not use the library.
 
@@ -124,13 +125,13 @@ pub(crate) async fn simulate(plan: &Plan, mutant: Option<Mutant>) -> Ordered {
     let faults = Vec::from_iter(crashes.into_iter().chain(lost_answers).map(fault));
     plan.faults.extend(faults);
     // The two lowest bits of the seed choose other things.
-    let (from, minutes) = (fastrand::u64(..=plan.seconds / 2), if plan.seed / 4 % 4 == 1 { 180 } else { 10 });
-    plan.faults.push(Fault {
-        from,
-        until: from + 60 * minutes,
-        share: 1.0,
-        ..fault((Target::Relay, Failure::Throttles))
-    });
+    let from = fastrand::u64(..=plan.seconds / 2);
+    let seconds = match (plan.seed % 32, plan.seed / 4 % 4) {
+        (31, _) => streams::STREAM_RETENTION / 1000 + fastrand::u64(..=plan.seconds / 2),
+        (_, 1) => 3 * 3600,
+        _ => 600,
+    };
+    plan.faults.push(Fault { from, until: from + seconds, share: 1.0, ..fault((Target::Relay, Failure::Throttles)) });
 
     let world = Arc::new(World::new(plan, mutant, false));
     *lock(&world.lateness) = Some(Box::new(late_rows));

@@ -27,7 +27,7 @@ const MAX_RETRIES: u32 = 50;
 const MAX_AGE: u64 = 6 * 3_600_000;
 /// The stream keeps records for a day. A mapping for FIFO topics discards none before that, because later events would
 /// overtake them.
-const STREAM_RETENTION: u64 = 24 * 3_600_000;
+pub(crate) const STREAM_RETENTION: u64 = 24 * 3_600_000;
 pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Which order the records of different items have.
@@ -128,6 +128,10 @@ async fn shard(world: Arc<World>, is_fifo: bool, mut new: UnboundedReceiver<Reco
         while let Ok(record) = new.try_recv() {
             records.push_back(record);
         }
+        records.retain(|record| world.now() - record.written_at <= STREAM_RETENTION);
+        if records.is_empty() {
+            continue;
+        }
         let batch: Vec<Record> = records.iter().take(size).cloned().collect();
         let relay = process.take().unwrap_or_else(|| RelayProcess::start(&world, is_fifo));
         let response = run(&world, Target::Relay, functions::RELAY_TIMEOUT, relay.handle(&batch)).await;
@@ -151,7 +155,7 @@ async fn shard(world: Arc<World>, is_fifo: bool, mut new: UnboundedReceiver<Reco
         }
         size = size.max(1);
         let age = world.now() - batch[0].written_at;
-        if age > STREAM_RETENTION || (!is_fifo && (retries > MAX_RETRIES || age > MAX_AGE)) {
+        if !is_fifo && (retries > MAX_RETRIES || age > MAX_AGE) {
             // Lambda discards the batch, whose rows are still in the table.
             records.drain(..batch.len());
             (size, retries) = (BATCH_SIZE, 0);

@@ -41,7 +41,7 @@ pub use crate::lambda::InvocationError;
 pub(crate) use aws_publisher::AwsPublisher;
 pub use config::Config;
 #[doc(hidden)]
-pub use order::Order;
+pub use order::{Order, RELAY_WAIT};
 pub use publisher::{OutboundMessage, PublishError, Publisher};
 pub use relay::{Relay, serve};
 pub use sweep::Swept;

@@ -5,10 +5,15 @@
 //! either case.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use crate::event::order::{Arrival, Numbered, in_sequence};
 use crate::outbox::Row;
 use crate::outbox::head::split_position;
+
+/// How long the sweeper leaves a row to the relay. A stream keeps its records for 24 hours, and the row must be published before
+/// it loses its record, because a relay that returns then would publish the later events first.
+pub const RELAY_WAIT: Duration = Duration::from_hours(23);
 
 /// What gives a row its place at a FIFO destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,9 +9,9 @@
 //! A sweep claims no rows. Claims would let several sweepers share the work, but they cost a write per row, and need
 //! rules for expired claims. If two sweeps overlap, they publish the same events, and consumers recognise the copies.
 //!
-//! [`Order`] says what gives a row its place at a FIFO destination. A sweep leaves a row that awaits the relay to it for as long as the
-//! stream keeps records, because a delay raises an alarm and a swap does not. That holds with a sequence too, because the event of
-//! a timer has none. After an outage, the relay also gets `SWEEP_AFTER_SECONDS` to receive the rows that only their arrival orders.
+//! [`Order`] says what gives a row its place at a FIFO destination. A sweep leaves a row that awaits the relay to it for
+//! [`RELAY_WAIT`], because a delay raises an alarm and a swap does not. That holds with a sequence too, because the event of a timer
+//! has none. After an outage, the relay also gets `SWEEP_AFTER_SECONDS` to receive the rows that only their arrival orders.
 //!
 //! A sweep also deletes the heads that it finds. The index of a table that keeps rows has none, and the TTL removes those.
 
@@ -27,7 +27,7 @@ use jiff::Timestamp;
 
 use super::chunks::{Chunk, chunks};
 use super::health::Health;
-use super::order::Order;
+use super::order::{Order, RELAY_WAIT};
 use super::publication::{Blocked, Publication};
 use super::sender::{MIN_TIME, Sender};
 use super::table::OutboxTable;
@@ -46,8 +46,6 @@ const MAX_BYTES: usize = 8 * 1024 * 1024;
 const LAST_CHUNK_TIME: Duration = Duration::from_millis(500);
 /// How long the index `pending` can lag behind its table: usually less than a second.
 const INDEX_LAG: Duration = Duration::from_secs(10);
-/// How long a stream keeps its records.
-const STREAM_RETENTION: Duration = Duration::from_secs(24 * 3600);
 /// The age of rows that cannot be read or have no valid `created_at`, so that the alarm on the backlog reports them.
 const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
 /// How many different errors a sweep logs.
@@ -469,7 +467,7 @@ fn leave_to_relay(publications: &mut [Publication<'_>], now: Timestamp) {
     }
 }
 
-/// Returns whether the stream can still have the row's record.
+/// Returns whether the relay can still receive the row's record in time.
 fn is_in_stream(row: &Row, now: Timestamp) -> bool {
-    row.age(now).is_some_and(|age| age < STREAM_RETENTION)
+    row.age(now).is_some_and(|age| age < RELAY_WAIT)
 }
