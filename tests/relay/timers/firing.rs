@@ -1,14 +1,15 @@
 //! The function that fires timers, with races, faults and damaged rows.
 
-use std::sync::Arc;
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
 use futures::future::{BoxFuture, join_all};
 use oncebox::config::Reader;
 use oncebox::dynamodb::{Item, Store, WriteError};
-use oncebox::outbox::Transaction;
-use oncebox::relay::Config;
+use oncebox::outbox::{Format, Transaction};
+use oncebox::relay::{Config, Sweeper};
 use oncebox::time::Deadline;
 use oncebox_testing::hook::{Hook, Hooked};
 use oncebox_testing::{Fault, MemoryPublisher, MemoryStore, Operation, database, item, number, text};
@@ -214,6 +215,66 @@ async fn slow_the_timers_of_a_throttled_aggregate_do_not_hold_up_the_others() {
     assert_eq!((swept.failed, world.fired()), (2000, vec!["other".to_owned()]));
     assert_eq!(millis(&world.memory.items("outbox")[0], "created_at") - start, 15_000);
     assert_eq!(world.run().await.published, 2000);
+}
+
+/// Takes a second for each transaction that puts a head, and fails the test if two put the same head at the same time.
+#[derive(Debug)]
+struct SlowHeads(MemoryStore, Mutex<HashSet<String>>);
+
+impl Hook for SlowHeads {
+    fn inner(&self) -> &dyn Store {
+        &self.0
+    }
+
+    fn transact<'a>(
+        &'a self,
+        actions: Vec<TransactWriteItem>,
+        token: &'a str,
+    ) -> BoxFuture<'a, Result<(), WriteError>> {
+        Box::pin(async move {
+            let head = actions.last().unwrap().put().filter(|put| put.item["sk"] == text("#head"));
+            if let Some(aggregate) = head.map(|put| put.item["pk"].as_s().unwrap().clone()) {
+                assert!(
+                    self.1.lock().unwrap().insert(aggregate.clone()),
+                    "two transactions put the head of {aggregate}"
+                );
+                sleep(SECOND).await;
+                self.1.lock().unwrap().remove(&aggregate);
+            }
+            self.0.transact(actions, token).await
+        })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn timers_that_wait_for_their_aggregates_turn_do_not_hold_up_another_aggregate() {
+    // Either case has more timers than the shards have slots, and the second has more busy aggregates than one shard has slots.
+    for (aggregates, timers) in [(1, 200), (10, 20)] {
+        let mut world = World::new();
+        world.database = database(Hooked(SlowHeads(world.memory.clone(), Mutex::default())));
+        for (hold, name) in (0..aggregates).flat_map(|hold| (0..timers).map(move |name| (hold, name))) {
+            world.commit(Transaction::new().schedule(name.to_string(), SECOND, ended(hold, ""))).await;
+        }
+        world.commit(unpaid(2 * SECOND, ended("other", "other"))).await;
+        let start = world.database.now().as_millisecond();
+
+        let routes = r#"{"*": ["arn:aws:sns:r:1:holds.fifo"]}"#.parse().unwrap();
+        let firing = Sweeper::new(world.database.clone(), Arc::new(MemoryPublisher::default()), "outbox", routes);
+        let firing = firing.fire_timers("timers").format(Format::V10);
+        let first = firing.sweep(world.deadline()).await.unwrap();
+        let is_other = |row: &Item| row["pk"] == text("Hold#other") && row.contains_key("body");
+        let other = world.memory.items("outbox").into_iter().find(is_other).unwrap();
+        assert_eq!(millis(&other, "created_at") - start, 2000);
+        // Each aggregate fires one timer a second, until the run hands over to the next one.
+        assert_eq!((first.failed, first.is_complete), (0, timers < 60));
+        assert!(first.published > aggregates * timers.min(60), "{first:?}");
+
+        for _ in 0..3 {
+            firing.sweep(world.deadline()).await.unwrap();
+        }
+        let events = world.memory.items("outbox").iter().filter(|row| row.contains_key("body")).count();
+        assert_eq!((world.waiting(), events), (0, aggregates * timers + 1));
+    }
 }
 
 #[tokio::test(start_paused = true)]

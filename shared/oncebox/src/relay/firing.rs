@@ -10,24 +10,27 @@
 //!
 //! A row that can never be fired moves to a shard of its own, which every run reads beside the others.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, Weak};
+use std::collections::HashSet;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use aws_sdk_dynamodb::types::TransactWriteItem;
-use futures::future::join_all;
+use futures::future::{FutureExt, OptionFuture, join, join_all};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use jiff::Timestamp;
-use tokio::sync::{Mutex as Turn, OwnedMutexGuard, Semaphore};
+use tokio::sync::Semaphore;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::sweep::{Settings, Swept};
 use crate::dynamodb::store::attributes::{Attributes, UpdateExpression, number, string};
 use crate::dynamodb::store::place::Place;
 use crate::dynamodb::store::{check_size, item_bytes};
 use crate::dynamodb::{Database, Item, StoreError, WriteError};
+use crate::outbox::names::{EVENT_TYPE, PK, ROUTE};
 use crate::outbox::timer::fired::FiredTimer;
 use crate::outbox::timer::row::{DAMAGED_SHARD, Scheduling, due_at, key_of, names, not_built};
-use crate::outbox::{Heads, Row, names::PK};
+use crate::outbox::timer::turns::Turns;
+use crate::outbox::{Heads, Row};
 use crate::support::sync::lock;
 use crate::telemetry::{Metrics, redacted_message};
 use crate::time::Deadline;
@@ -36,6 +39,8 @@ use crate::time::Deadline;
 pub(super) const DEFAULT_LOOK_AHEAD: Duration = Duration::from_secs(60);
 /// Timers of one shard that fire at the same time.
 const CONCURRENT_TIMERS: usize = 8;
+/// Aggregates whose waiting timers fire at the same time, beside those of the shards.
+const CONCURRENT_AGGREGATES: usize = 128;
 /// Kilobytes of the rows that are in transactions at the same time, each of which makes several copies.
 const MAX_KILOBYTES: usize = 8 * 1024;
 /// How long one timer can take, so that a throttled one makes room for the next.
@@ -57,8 +62,7 @@ struct Firing<'a> {
     kilobytes: Semaphore,
     /// The aggregates whose last timer has failed.
     failing: Mutex<HashSet<String>>,
-    /// The aggregates whose head a timer puts. Their other timers wait, because the transactions would cancel each other.
-    turns: Mutex<HashMap<String, Weak<Turn<()>>>>,
+    turns: Mutex<Turns>,
     swept: Mutex<Swept>,
 }
 
@@ -98,7 +102,13 @@ pub(super) async fn run(
         turns: Mutex::default(),
         swept: Mutex::new(Swept { is_complete: true, ..Swept::default() }),
     };
-    let shards = join_all((0..=DAMAGED_SHARD).map(|shard| run.fire_shard(shard))).await;
+    // Timers that wait for a turn take no slot of their shard. This channel names their aggregates, and ends with the last shard.
+    let (busy, mut received) = unbounded_channel();
+    let shards = join_all((0..=DAMAGED_SHARD).map(|shard| run.fire_shard(shard, busy.clone())));
+    drop(busy);
+    let aggregates = stream::poll_fn(|context| received.poll_recv(context));
+    let waiting = aggregates.for_each_concurrent(CONCURRENT_AGGREGATES, |aggregate| run.fire_waiting(aggregate));
+    let (shards, ()) = join(shards, waiting.boxed()).await;
     let result = shards.into_iter().collect::<Result<(), _>>();
     let swept = std::mem::take(&mut *lock(&run.swept));
 
@@ -112,7 +122,7 @@ pub(super) async fn run(
 }
 
 impl Firing<'_> {
-    async fn fire_shard(&self, shard: u8) -> Result<(), StoreError> {
+    async fn fire_shard(&self, shard: u8, busy: UnboundedSender<String>) -> Result<(), StoreError> {
         // The state is where the next page starts, or `None` after the last page.
         let pages = stream::try_unfold(Some(None), |start| async move {
             let Some(start) = start else { return Ok(None) };
@@ -124,7 +134,7 @@ impl Firing<'_> {
         // After a failed read, the timers that were read before it still fire.
         // Without the box, the compiler cannot prove that the future is `Send`.
         let results = entries.boxed().map(|entry| async {
-            self.fire_entry(entry?).await;
+            self.fire_entry(entry?, &busy).await;
             Ok(())
         });
         results.buffer_unordered(CONCURRENT_TIMERS).fold(Ok(()), |all, one| std::future::ready(all.and(one))).await
@@ -133,13 +143,17 @@ impl Firing<'_> {
     fn has_time_for(&self, entry: &Item) -> bool {
         let has_time = self.database.now() <= self.last_start;
         if !has_time {
-            lock(&self.swept).is_complete = false;
-            self.note_lateness(entry);
+            self.leave_to_next_run(entry);
         }
         has_time
     }
 
-    async fn fire_entry(&self, entry: Item) {
+    fn leave_to_next_run(&self, entry: &Item) {
+        lock(&self.swept).is_complete = false;
+        self.note_lateness(entry);
+    }
+
+    async fn fire_entry(&self, entry: Item, busy: &UnboundedSender<String>) {
         // The clock can be slower than the sleep.
         while let Some(wait) = self.time_until_due(&entry) {
             if self.database.now() > self.last_start || wait > self.deadline.remaining(self.database.now()) {
@@ -148,24 +162,58 @@ impl Firing<'_> {
             tokio::time::sleep(wait).await;
         }
         let aggregate = entry.string(PK).unwrap_or_default().into_owned();
-        let timeout = if lock(&self.failing).contains(&aggregate) { TIMEOUT_AFTER_FAILURE } else { TIMER_TIMEOUT };
-        let deadline = self.deadline.min(Deadline::after(self.database.now(), timeout));
-        let (outcome, row) =
-            match self.in_time(deadline, "GetItem", self.database.get(self.table, key_of(&entry))).await {
-                Ok(Some(row)) if due_at(&row).is_some() && self.time_until_due(&row).is_none() => {
-                    let time = deadline.remaining(self.database.now());
-                    let outcome = tokio::time::timeout(time, self.fire(&row, deadline)).await;
-                    (outcome.unwrap_or_else(|_| Fate::Failed("DynamoDB did not respond in time".to_owned())), row)
-                }
-                Ok(_) => (Fate::Gone, entry),
-                Err(error) => (Fate::Failed(redacted_message(&error)), entry),
-            };
-        match outcome {
-            Fate::Failed(_) => _ = lock(&self.failing).insert(aggregate),
-            Fate::Fired => _ = lock(&self.failing).remove(&aggregate),
-            Fate::Gone | Fate::OtherRegion | Fate::Damaged(_) => {}
+        if lock(&self.turns).is_taken(&aggregate) {
+            return self.wait_for_turn(entry);
         }
-        self.count(outcome, &row);
+        let deadline = self.deadline_for(&aggregate);
+        let Some(row) = self.read_due(&entry, deadline).await else { return };
+        let text = |name| row.string(name).unwrap_or_default();
+        if !self.settings.routes.has_fifo(&text(ROUTE), &text(EVENT_TYPE)) {
+            return self.fire_row(row, deadline).await;
+        }
+        if !lock(&self.turns).take(&aggregate) {
+            return self.wait_for_turn(entry);
+        }
+        self.fire_row(row, deadline).await;
+        if !lock(&self.turns).free(&aggregate) {
+            drop(busy.send(aggregate));
+        }
+    }
+
+    fn wait_for_turn(&self, entry: Item) {
+        lock(&self.turns).wait(entry).inspect(|latest| self.leave_to_next_run(latest));
+    }
+
+    /// Fires the timers that wait for the aggregate's turn, and reads the next row during each transaction.
+    async fn fire_waiting(&self, aggregate: String) {
+        let mut row = None;
+        while row.is_some() || !lock(&self.turns).free(&aggregate) {
+            let entry = lock(&self.turns).next(&aggregate).filter(|entry| self.has_time_for(entry));
+            let deadline = self.deadline_for(&aggregate);
+            let fired = OptionFuture::from(row.map(|row| self.fire_row(row, deadline)));
+            let read = OptionFuture::from(entry.as_ref().map(|entry| self.read_due(entry, deadline)));
+            row = join(fired, read).await.1.flatten().filter(|row| self.has_time_for(row));
+        }
+    }
+
+    fn deadline_for(&self, aggregate: &str) -> Deadline {
+        let timeout = if lock(&self.failing).contains(aggregate) { TIMEOUT_AFTER_FAILURE } else { TIMER_TIMEOUT };
+        self.deadline.min(Deadline::after(self.database.now(), timeout))
+    }
+
+    /// Returns the row of an entry if it is still due, and otherwise counts the entry.
+    async fn read_due(&self, entry: &Item, deadline: Deadline) -> Option<Item> {
+        match self.in_time(deadline, "GetItem", self.database.get(self.table, key_of(entry))).await {
+            Ok(Some(row)) if due_at(&row).is_some() && self.time_until_due(&row).is_none() => return Some(row),
+            Ok(_) => self.count(Fate::Gone, entry),
+            Err(error) => self.count(Fate::Failed(redacted_message(&error)), entry),
+        }
+        None
+    }
+
+    async fn fire_row(&self, row: Item, deadline: Deadline) {
+        let outcome = tokio::time::timeout(deadline.remaining(self.database.now()), self.fire(&row, deadline)).await;
+        self.count(outcome.unwrap_or_else(|_| Fate::Failed("DynamoDB did not respond in time".to_owned())), &row);
     }
 
     async fn fire(&self, row: &Item, deadline: Deadline) -> Fate {
@@ -180,7 +228,6 @@ impl Firing<'_> {
         }
         let Settings { table, routes, .. } = self.settings;
         let heads = Heads { table: &table.name, routes };
-        let _turn = if heads.lists(&event) { Some(self.take_turn(&event.aggregate).await) } else { None };
         let sent = async {
             let (event, end) = self.end_waiting(event, row)?;
             let mut actions = vec![end, event.put(&table.name).map_err(not_built)?];
@@ -202,17 +249,6 @@ impl Firing<'_> {
             }
             Err(error) => Fate::Failed(redacted_message(&error)),
         }
-    }
-
-    async fn take_turn(&self, aggregate: &str) -> OwnedMutexGuard<()> {
-        let turn = {
-            let mut turns = lock(&self.turns);
-            turns.retain(|_, turn| turn.strong_count() > 0);
-            let turn = turns.get(aggregate).and_then(Weak::upgrade).unwrap_or_default();
-            turns.insert(aggregate.to_owned(), Arc::downgrade(&turn));
-            turn
-        };
-        turn.lock_owned().await
     }
 
     /// Returns the event as it is published, and the action that takes its timer out of the index.
@@ -269,12 +305,14 @@ impl Firing<'_> {
         match outcome {
             Fate::Fired => {
                 swept.published += 1;
+                lock(&self.failing).remove(aggregate.unwrap_or_default());
                 tracing::debug!(aggregate, event_id, "timer fired");
             }
             Fate::Gone => {}
             Fate::OtherRegion => swept.other_regions += 1,
             Fate::Failed(error) => {
                 swept.failed += 1;
+                lock(&self.failing).insert(aggregate.unwrap_or_default().to_owned());
                 if swept.failed == 1 {
                     tracing::warn!(
                         aggregate,

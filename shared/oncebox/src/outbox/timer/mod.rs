@@ -7,3 +7,5 @@ pub(super) mod countdown;
 pub(crate) mod fired;
 pub(crate) mod row;
 mod schedule;
+#[cfg(feature = "relay")]
+pub(crate) mod turns;
