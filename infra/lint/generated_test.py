@@ -14,7 +14,7 @@ HEARTS = {
     "oncebox/src/consumer/batch.rs": "process_records",
     "oncebox/src/engine/commit.rs": "commit_once",
     "oncebox/src/entry/router/commit.rs": "first_response",
-    "oncebox/src/dynamodb/table/value/attribute.rs": "parse_each_form",
+    "oncebox/src/dynamodb/table/value/attribute.rs": "scan_leaves",
     "oncebox-testing/src/system/mod.rs": "try_once",
 }
 ADVICE = "pass a boxed future or a dyn closure to a function that is not generic, as DECISIONS.md describes"

@@ -146,7 +146,9 @@ impl Env {
     #[must_use]
     pub fn sweeper(&self) -> Sweeper {
         let config = self.read(relay::Config::read);
-        self.report_format(config.missing_format());
+        if let Err(error) = config.check_format() {
+            self.report("OUTBOX_FORMAT", error.problem());
+        }
         config.sweeper(self.database(), self.publisher())
     }
 
@@ -262,7 +264,9 @@ impl Env {
     /// Returns the outbox, whose events have `default_source` unless `EVENT_SOURCE` is set.
     pub(super) fn outbox_of(&self, default_source: Option<&str>) -> Outbox {
         let config = self.read(|settings| outbox::Config::read_with_source(settings, default_source));
-        self.report_format(config.missing_format());
+        if let Err(error) = config.check_format() {
+            self.report("OUTBOX_FORMAT", error.problem());
+        }
         #[cfg(feature = "relay")]
         return config.outbox_with_publisher(self.database(), || self.publisher());
         #[cfg(not(feature = "relay"))]
@@ -301,10 +305,6 @@ impl Env {
 
     pub(super) fn report(&self, name: &str, problem: impl Display) {
         self.mistakes().report(name, problem);
-    }
-
-    fn report_format(&self, problem: Option<String>) {
-        problem.into_iter().for_each(|problem| self.report("OUTBOX_FORMAT", problem));
     }
 
     pub(super) fn mistakes(&self) -> RefMut<'_, Reader> {

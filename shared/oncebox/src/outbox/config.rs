@@ -61,12 +61,12 @@ impl Config {
         config
     }
 
-    /// Returns what is wrong with `OUTBOX_FORMAT`, if these settings need it.
+    /// Checks `OUTBOX_FORMAT`, if these settings need it.
     #[cfg(all(feature = "aws", any(feature = "consumer", feature = "relay")))]
-    pub(crate) fn missing_format(&self) -> Option<String> {
+    pub(crate) fn check_format(&self) -> Result<(), super::FormatTooOld> {
         let timers = self.timers.as_ref().map(|_| "has an outbox and TIMERS_TABLE");
         let fifo = self.routes.all().any(Destination::is_fifo).then_some("has a FIFO destination in ROUTES");
-        self.format.missing_for(timers.or(fifo)?)
+        timers.or(fifo).map_or(Ok(()), |what| self.format.check(what))
     }
 
     /// Returns the outbox.

@@ -29,6 +29,24 @@ pub(crate) enum Service {
     EventBridge,
 }
 
+impl Service {
+    /// Returns whether messages can have a group, as those of fair and of FIFO destinations do.
+    fn has_groups(self) -> bool {
+        match self {
+            Self::Sns | Self::Sqs => true,
+            Self::EventBridge => false,
+        }
+    }
+
+    /// Returns whether the publisher escapes the values of message attributes.
+    pub(super) fn escapes_attributes(self) -> bool {
+        match self {
+            Self::Sns => true,
+            Self::Sqs | Self::EventBridge => false,
+        }
+    }
+}
+
 /// Routes or a destination that cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
@@ -41,7 +59,7 @@ impl Destination {
         if !(1..=QUEUE_BYTES).contains(&max_bytes) {
             return Err(format!("max_bytes of destination {:?} must be from 1 to {QUEUE_BYTES}", self.address));
         }
-        if fair && self.service == Service::EventBridge {
+        if fair && !self.service.has_groups() {
             return Err(format!("destination {:?} cannot be fair: an event bus has no message groups", self.address));
         }
         Ok(Self { max_bytes, fair, ..self })
@@ -59,10 +77,10 @@ impl Destination {
     /// Returns the Region in the address. The URL of an emulator's queue can have none.
     #[cfg(all(feature = "aws", feature = "relay"))]
     pub(crate) fn region(&self) -> Option<&str> {
-        if self.service != Service::Sqs {
-            return self.address.split(':').nth(3);
-        }
-        let host: Vec<&str> = self.address.split('/').nth(2)?.split('.').collect();
+        let host: Vec<&str> = match self.service {
+            Service::Sns | Service::EventBridge => return self.address.split(':').nth(3),
+            Service::Sqs => self.address.split('/').nth(2)?.split('.').collect(),
+        };
         match host.as_slice() {
             ["queue", "amazonaws", ..] => Some("us-east-1"),
             ["sqs" | "sqs-fips", region, "amazonaws" | "api", ..]
@@ -82,7 +100,7 @@ impl Destination {
     /// whatever its name.
     #[must_use]
     pub fn is_fifo(&self) -> bool {
-        self.service != Service::EventBridge && self.address.ends_with(".fifo")
+        self.service.has_groups() && self.address.ends_with(".fifo")
     }
 
     /// Returns the size of the largest request, and so of the largest message with its attributes (default: 256 KiB for

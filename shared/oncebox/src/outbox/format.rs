@@ -24,25 +24,30 @@ pub enum Format {
 #[non_exhaustive]
 pub struct UnknownFormat;
 
+/// A function does something for which its stack is not ready. The text is the error of a commit or a run.
+#[derive(Debug, thiserror::Error)]
+#[error("OUTBOX_FORMAT {}, and pass it to the method `format` in a main of your own", self.problem())]
+pub(crate) struct FormatTooOld(&'static str);
+
+impl FormatTooOld {
+    /// Returns what is wrong with the variable.
+    pub(crate) fn problem(&self) -> String {
+        format!(
+            "must be 10, because the function {}; first deploy the relay's filter for heads and the consumers' \
+             permissions for timers, as the steps of 0.4.0 in CHANGELOG.md say, and then set it",
+            self.0
+        )
+    }
+}
+
 impl Format {
     pub(crate) fn read(reader: &mut Reader) -> Self {
         reader.parse_or("OUTBOX_FORMAT", Self::default())
     }
 
     /// Returns what to deploy first, unless the stack is ready for a function that does `what`.
-    pub(crate) fn missing_for(self, what: &str) -> Option<String> {
-        (self < Self::V10).then(|| {
-            format!(
-                "must be 10, because the function {what}; first deploy the relay's filter for heads and the consumers' \
-                 permissions for timers, as the steps of 0.4.0 in CHANGELOG.md say, and then set it"
-            )
-        })
-    }
-
-    /// Returns the error of a commit or a run that does `what`, unless the stack is ready for that.
-    pub(crate) fn refusal(self, what: &str) -> Option<String> {
-        let problem = self.missing_for(what)?;
-        Some(format!("OUTBOX_FORMAT {problem}, and pass it to the method `format` in a main of your own"))
+    pub(crate) fn check(self, what: &'static str) -> Result<(), FormatTooOld> {
+        if self < Self::V10 { Err(FormatTooOld(what)) } else { Ok(()) }
     }
 }
 

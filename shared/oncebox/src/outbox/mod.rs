@@ -52,6 +52,7 @@ pub(crate) use destination::Service;
 pub use destination::{Destination, InvalidRoutes};
 #[cfg(all(feature = "aws", feature = "relay"))]
 pub(crate) use escape::escaped_for_sns;
+pub(crate) use format::FormatTooOld;
 pub use format::{Format, UnknownFormat};
 pub(crate) use head::{Head, Heads};
 pub use outbox::Outbox;

@@ -36,9 +36,7 @@ impl Outbox {
         for change in outgoing.timers {
             let no_table = "a timer needs the timers table; set TIMERS_TABLE, or call Outbox::timers";
             let table = self.timers.as_deref().ok_or_else(|| Misconfigured(no_table.to_owned()))?;
-            if let Some(problem) = self.format.refusal("changes a timer") {
-                return Err(Misconfigured(problem));
-            }
+            self.format.check("changes a timer").map_err(|error| Misconfigured(error.to_string()))?;
             change.scheduled.iter().try_for_each(|(_, event)| self.check_deployment(event))?;
             added.rows.extend(self.change_timer(change, table, actions, &mut added.countdowns).map_err(Invalid)?);
         }
@@ -50,7 +48,7 @@ impl Outbox {
     fn check_deployment(&self, event: &Emit) -> Result<(), NotAdded> {
         let (route, event_type) = (event.route_name(), event.event_type());
         let problem = match self.routes.has_fifo(route, event_type) {
-            true => self.format.refusal("emits an event for a FIFO destination"),
+            true => self.format.check("emits an event for a FIFO destination").err().map(|error| error.to_string()),
             false => self.routes.missing(route, event_type),
         };
         problem.map_or(Ok(()), |problem| Err(NotAdded::Misconfigured(problem)))

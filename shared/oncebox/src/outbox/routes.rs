@@ -63,8 +63,8 @@ impl Routes {
         if let Some((max_bytes, bytes)) = sizes.filter(|(max_bytes, bytes)| bytes > max_bytes).min() {
             return Err(too_large(row, bytes, max_bytes));
         }
-        let has_only_topics = !destinations.is_empty() && destinations.iter().all(|one| one.service() == Service::Sns);
-        let as_sent = |(name, value)| (name, if has_only_topics { escaped_for_sns(value) } else { value.into() });
+        let is_escaped = !destinations.is_empty() && destinations.iter().all(|one| one.service().escapes_attributes());
+        let as_sent = |(name, value)| (name, if is_escaped { escaped_for_sns(value) } else { value.into() });
         for (part, text) in row.message_attributes().map(as_sent).chain([("body", row.body.as_str().into())]) {
             if let Some(character) = text.chars().find(|character| !is_accepted(*character)) {
                 let code = character as u32;

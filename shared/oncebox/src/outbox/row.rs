@@ -236,7 +236,7 @@ impl Row {
 
     /// Returns the bytes of the message for a service: the body, and name, type and value of each attribute.
     pub(crate) fn message_bytes(&self, service: Service) -> usize {
-        let bytes = |value: &str| if service == Service::Sns { escaped_for_sns(value).len() } else { value.len() };
+        let bytes = |value: &str| if service.escapes_attributes() { escaped_for_sns(value).len() } else { value.len() };
         let attributes = self.message_attributes().map(|(name, value)| name.len() + "String".len() + bytes(value));
         self.body.len() + attributes.sum::<usize>()
     }

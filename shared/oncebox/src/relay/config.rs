@@ -51,10 +51,10 @@ impl Config {
         }
     }
 
-    /// Returns what is wrong with `OUTBOX_FORMAT`, if the sweeper needs it.
+    /// Checks `OUTBOX_FORMAT`, if the sweeper needs it.
     #[cfg(feature = "aws")]
-    pub(crate) fn missing_format(&self) -> Option<String> {
-        self.timers.as_ref().and_then(|_| self.format.missing_for("fires timers"))
+    pub(crate) fn check_format(&self) -> Result<(), crate::outbox::FormatTooOld> {
+        self.timers.as_ref().map_or(Ok(()), |_| self.format.check("fires timers"))
     }
 
     /// Returns the relay.

@@ -82,9 +82,7 @@ pub(super) async fn run(
     look_ahead: Duration,
     deadline: Deadline,
 ) -> Result<Swept, StoreError> {
-    if let Some(problem) = settings.format.refusal("fires timers") {
-        return Err(StoreError::new("Query", table, "request", problem));
-    }
+    settings.format.check("fires timers").map_err(|error| StoreError::new("Query", table, "request", error))?;
     let database = &settings.table.database;
     let now = database.now();
     let reserve = TIMER_TIMEOUT.min(deadline.remaining(now) / 4);

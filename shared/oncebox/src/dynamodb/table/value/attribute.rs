@@ -148,17 +148,33 @@ pub(in crate::dynamodb::table) fn number_text(number: &BigDecimal) -> Result<Str
 /// Returns why the item does not fit `T`, without its values.
 #[doc(hidden)]
 pub fn from_item<T: DeserializeOwned>(item: &Item) -> Result<T, String> {
-    let (item, mut value) = (&*user_view(item), None);
-    parse_each_form(item, &mut |form, long| {
-        value = exact::from_item::<T>(form, long, None).ok();
-        value.is_some()
-    });
-    value.ok_or_else(|| format!("the item {}", mismatch::<T>(item.clone())))
+    let item = &*user_view(item);
+    parse_each_form(item).ok_or_else(|| format!("the item {}", mismatch::<T>(item.clone())))
 }
 
-/// Offers `parse` the item with bytes as lists or as they are, and with long numbers as numbers or as text, until it returns
-/// true. An earlier call can be only a probe of the type, so the caller must keep the value of the last call.
-fn parse_each_form(item: &Item, parse: &mut dyn FnMut(&Item, Long) -> bool) {
+/// Returns the first value that the item gives with bytes as lists or as they are, and with long numbers as numbers or as text.
+fn parse_each_form<T: DeserializeOwned>(item: &Item) -> Option<T> {
+    let (with_lists, has_long) = scan_leaves(item);
+    let read_form = |form: &Item, long| {
+        let mut value = None;
+        rest::reading(form, item, &mut || {
+            value = exact::from_item::<T>(form, long, None).ok();
+            value.is_some()
+        });
+        value
+    };
+    let read = |long| with_lists.as_ref().and_then(|form| read_form(form, long)).or_else(|| read_form(item, long));
+    if !has_long {
+        return read(Long::Number);
+    }
+    // Serde hides the types inside a flattened struct or an enum. One that takes any text is not asking for digits.
+    let takes_any_text = read(Long::OtherText).is_some();
+    let (first, second) = if takes_any_text { (Long::Number, Long::Digits) } else { (Long::Digits, Long::Number) };
+    read(first).or_else(|| read(second))
+}
+
+/// Returns the item with its bytes as lists if it has bytes, and whether it has a long number. Unlike its caller, it is not generic.
+fn scan_leaves(item: &Item) -> (Option<Item>, bool) {
     let is_long_number = |value: &AttributeValue| match value {
         AttributeValue::Ns(texts) => texts.iter().any(|text| is_long(text)),
         value => value.as_n().is_ok_and(|text| is_long(text)),
@@ -175,15 +191,7 @@ fn parse_each_form(item: &Item, parse: &mut dyn FnMut(&Item, Long) -> bool) {
         item.values_mut().for_each(bytes_to_lists);
         item
     });
-    let mut read =
-        |long| with_lists.iter().chain([item]).any(|form| rest::reading(form, item, &mut || parse(form, long)));
-    // Serde hides the types inside a flattened struct or an enum. One that takes any text is not asking for digits.
-    let attempts: &[Long] = match has_long.then(|| read(Long::OtherText)) {
-        None => &[Long::Number],
-        Some(true) => &[Long::Number, Long::Digits],
-        Some(false) => &[Long::Digits, Long::Number],
-    };
-    attempts.iter().any(|long| read(*long));
+    (with_lists, has_long)
 }
 
 /// Returns whether an item fits `T` with its bytes as they are.
