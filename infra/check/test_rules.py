@@ -194,6 +194,12 @@ class Rules(unittest.TestCase):
         variables["ROUTES"] = '{"Order":["https://sqs.eu-central-1.amazonaws.com/123456789012/orders"]}'
         self.one("without MaximumRetryAttempts")
 
+    def test_an_imported_destination_can_be_fifo(self):
+        self.read("fifo.yaml")
+        routes = {"Fn::Join": ["", ['{"Order":["', {"Fn::ImportValue": "orders"}, '"]}']]}
+        self.properties("OutboxRelayFunction")["Environment"]["Variables"]["ROUTES"] = routes
+        self.assertEqual([each for each in check(self.template) if "blocks its shard" in each], [])
+
     def test_a_fifo_default_route_beside_the_fifo_route_of_another_relay(self):
         def problems(first, second):
             self.read("fifo.yaml")

@@ -5,7 +5,7 @@ import * as events from 'aws-cdk-lib/aws-events';
 import { LambdaFunction } from 'aws-cdk-lib/aws-events-targets';
 import * as iam from 'aws-cdk-lib/aws-iam';
 import * as lambda from 'aws-cdk-lib/aws-lambda';
-import type * as sns from 'aws-cdk-lib/aws-sns';
+import * as sns from 'aws-cdk-lib/aws-sns';
 import * as sqs from 'aws-cdk-lib/aws-sqs';
 import { Construct, type IConstruct } from 'constructs';
 
@@ -36,7 +36,7 @@ import { createOutboxTable, createQuarantineTable, createTimersTable, requireKey
 /** A topic, queue or event bus. */
 export type Destination = sns.ITopic | sqs.IQueue | events.IEventBus;
 
-/** A destination with other limits than the default ones. */
+/** A destination with settings of its own. */
 export interface RouteSettings {
   /** The topic, queue or event bus. */
   readonly to: Destination;
@@ -51,6 +51,12 @@ export interface RouteSettings {
    * @default false
    */
   readonly fair?: boolean;
+  /**
+   * Whether the topic or queue is FIFO, which decides how long Lambda retries a record of the outbox's stream. It is required if only
+   * the deployment knows the name, as with `Fn.importValue`.
+   * @default - what the construct or its name says
+   */
+  readonly fifo?: boolean;
 }
 
 /** Settings of an {@link Outbox}. */
@@ -369,8 +375,11 @@ export class Outbox extends Construct {
   /** Every relay gets every head, and takes the rows from it for which it has a FIFO route. */
   private takesFifoEventsOf(other: Outbox): boolean {
     const defaults = Object.entries(this.routes).flatMap(([name, list]) => (name.trim().startsWith('*') ? list : []));
-    const hasFifoDefault = defaults.map(destination).some(isFifo);
-    return other.table === this.table && hasFifoDefault && other.destinations().some(isFifo);
+    return other.table === this.table && defaults.some(isFifo) && other.hasFifoRoute();
+  }
+
+  private hasFifoRoute(): boolean {
+    return Object.values(this.routes).flat().some(isFifo);
   }
 
   /** A number that only the deployment knows looks negative, and counts as one that keeps rows. */
@@ -399,9 +408,16 @@ export class Outbox extends Construct {
       if (destinations.some((each) => 'to' in each && each.fair && !describe(each.to).hasGroups)) {
         this.fail(`${route} has a fair event bus, but only queues and topics have message groups`);
       }
+      for (const each of destinations) {
+        const [known, stated] = [knownAsFifo(destination(each)), 'to' in each ? each.fifo : undefined];
+        const id = destination(each).node.id;
+        if (known === undefined && stated === undefined) {
+          this.fail(`${route} must say whether ${id} is FIFO, because only the deployment knows its name; write { to, fifo: true } or false`);
+        }
+        if (known !== undefined && stated === !known) this.fail(`${route} has fifo: ${stated}, but ${id} is ${known ? '' : 'not '}FIFO`);
+      }
     }
-    const fifo = this.destinations().filter(isFifo);
-    if (fifo.length && fifo.length < this.destinations().length) {
+    if (this.hasFifoRoute() && !Object.values(this.routes).flat().every(isFifo)) {
       Annotations.of(this).addWarningV2(
         'oncebox:fifoRoutes',
         'While a FIFO destination is down, its relay publishes nothing to the standard destinations either; see ' +
@@ -526,7 +542,7 @@ export class Outbox extends Construct {
       maxRecordAge: Duration.hours(6),
       onFailure: { bind: () => ({ destination: failures.queueArn }) },
     });
-    if (this.destinations().some(isFifo)) {
+    if (this.hasFifoRoute()) {
       // Here a failing record has to block its shard, because later events would overtake it. An update can keep a limit that the
       // template omits, and `Duration` refuses -1.
       const resource = rows.node.defaultChild as lambda.CfnEventSourceMapping;
@@ -656,8 +672,16 @@ function describe(each: Destination) {
   return { address: each.eventBusArn, arn: each.eventBusArn, actions, key: undefined, hasGroups: false };
 }
 
-function isFifo(each: Destination): boolean {
-  return 'fifo' in each && each.fifo;
+function isFifo(each: Destination | RouteSettings): boolean {
+  return knownAsFifo(destination(each)) ?? ('to' in each && each.fifo === true);
+}
+
+/** Returns `undefined` for an import whose name ends with a token, which CDK takes for a standard destination. */
+function knownAsFifo(each: Destination): boolean | undefined {
+  if ('eventBusArn' in each) return false;
+  if (each.fifo || each instanceof sns.Topic || each instanceof sqs.Queue) return each.fifo;
+  const name = 'topicArn' in each ? each.topicName : each.queueName;
+  return Token.isUnresolved(name) && name.endsWith('}') ? undefined : false;
 }
 
 function destination(each: Destination | RouteSettings): Destination {

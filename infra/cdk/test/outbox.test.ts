@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 
-import { App, CfnParameter, Duration, Stack } from 'aws-cdk-lib';
+import { App, CfnParameter, Duration, Fn, Stack } from 'aws-cdk-lib';
 import { Annotations, Match, Template } from 'aws-cdk-lib/assertions';
 import * as dynamodb from 'aws-cdk-lib/aws-dynamodb';
 import * as events from 'aws-cdk-lib/aws-events';
@@ -175,6 +175,35 @@ test('a record for a FIFO destination is retried until the stream forgets it', (
     const limits = { MaximumRetryAttempts, MaximumRecordAgeInSeconds };
     Template.fromStack(stack).hasResourceProperties('AWS::Lambda::EventSourceMapping', limits);
   }
+});
+
+test('a route says whether a destination is FIFO if only the deployment knows its name', () => {
+  const imports = [
+    (stack: Stack) => sns.Topic.fromTopicArn(stack, 'Imported', Fn.importValue('topic')),
+    (stack: Stack) => sqs.Queue.fromQueueArn(stack, 'Imported', Fn.importValue('queue')),
+  ];
+  for (const imported of imports) {
+    const unsaid = new Stack(new App(), 'Shop');
+    throws(() => outbox(unsaid, { routes: { Order: [imported(unsaid)] } }), /must say whether Imported is FIFO/);
+    for (const [fifo, MaximumRetryAttempts] of [[true, -1], [false, 50]] as const) {
+      const stack = new Stack(new App(), 'Shop');
+      outbox(stack, { routes: { Order: [{ to: imported(stack), fifo }] } });
+      Template.fromStack(stack).hasResourceProperties('AWS::Lambda::EventSourceMapping', { MaximumRetryAttempts });
+    }
+  }
+});
+
+test('a route need not say what the end of a name shows, and cannot contradict it', () => {
+  const create = (name: string, fifo?: boolean) => {
+    const stack = new Stack(new App(), 'Shop');
+    const to = sns.Topic.fromTopicArn(stack, 'Imported', `arn:aws:sns:${stack.region}:${stack.account}:${stack.region}-${name}`);
+    outbox(stack, { routes: { Order: [{ to, fifo }] } });
+    return Template.fromStack(stack);
+  };
+  create('orders').hasResourceProperties('AWS::Lambda::EventSourceMapping', { MaximumRetryAttempts: 50 });
+  create('orders.fifo').hasResourceProperties('AWS::Lambda::EventSourceMapping', { MaximumRetryAttempts: -1 });
+  throws(() => create('orders.fifo', false), /has fifo: false, but Imported is FIFO/);
+  throws(() => create('orders', true), /has fifo: true, but Imported is not FIFO/);
 });
 
 test('FIFO and standard destinations in one relay are a warning', () => {

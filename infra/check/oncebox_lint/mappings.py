@@ -72,9 +72,10 @@ def stream(system: System) -> Problems:
 def stream_order(system: System) -> Problems:
     for path, properties, function, _ in system.relays():
         keeps_order = has_fifo_route(system, function)
+        may_be_fifo = "Fn::ImportValue" in json.dumps(system.value(system.settings(function).get("ROUTES")))
         for limit in ("MaximumRetryAttempts", "MaximumRecordAgeInSeconds"):
             value = system.number(properties.get(limit), -1)
-            if value == -1 and not keeps_order:
+            if value == -1 and not keeps_order and not may_be_fifo:
                 yield (*path, limit), f"without {limit}, one failing record blocks its shard for a day"
             if value not in (-1, None) and keeps_order:
                 yield (*path, limit), (
