@@ -39,7 +39,8 @@ def stream(system: System) -> Problems:
     for path, properties, function, source in system.relays():
         if system.lacks(properties["StartingPosition"], "TRIM_HORIZON"):
             yield (*path, "StartingPosition"), (
-                "StartingPosition is not TRIM_HORIZON, so rows written before the first poll are skipped"
+                "StartingPosition is not TRIM_HORIZON, so rows written before the first poll are skipped. A deployed mapping "
+                "needs two deployments: remove it, and then add it again"
             )
         if re.search(r"/stream/\d", json.dumps(system.value(source))):
             yield path, (
@@ -55,7 +56,7 @@ def stream(system: System) -> Problems:
         has_heads = any(has_format_10(system, name) for name, _ in system.functions())
         if has_heads and has_fifo_route(system, function) and not passes_heads(system, properties.get("FilterCriteria")):
             yield (*path, "FilterCriteria"), (
-                "this filter does not let every head through, so the events of FIFO destinations wait a day for the sweeper, and can "
+                "this filter does not let every head through, so the events of FIFO destinations wait 23 hours for the sweeper, and can "
                 f"lose their order; add the pattern {HEADS_PATTERN}"
             )
     for name, properties in system.all_tables():

@@ -13,7 +13,7 @@ use crate::deployment::queue;
 use crate::deployment::system::{Function, Mapping, Setting};
 use crate::shell::Command;
 
-const WAIT_FOR_SWEEPER: &str = "events wait 5 minutes for the sweeper, or a day for a FIFO destination";
+const WAIT_FOR_SWEEPER: &str = "events wait 5 minutes for the sweeper, or 23 hours for a FIFO destination";
 
 impl<'a> Doctor<'a> {
     pub(super) fn check_outbox(&mut self, outbox: &str) {
@@ -67,7 +67,7 @@ impl<'a> Doctor<'a> {
                 "stream-view",
                 outbox,
                 "its stream does not contain new items",
-                "events wait 5 minutes for the sweeper, a day for a FIFO destination, or for ever without a sweeper",
+                "events wait 5 minutes for the sweeper, 23 hours for a FIFO destination, or for ever without a sweeper",
                 "set StreamViewType to NEW_IMAGE",
             );
         } else if relays.is_empty() {
@@ -75,7 +75,7 @@ impl<'a> Doctor<'a> {
                 "relay",
                 outbox,
                 "no function reads its stream",
-                "events wait 5 minutes for the sweeper, a day for a FIFO destination, or for ever without a sweeper",
+                "events wait 5 minutes for the sweeper, 23 hours for a FIFO destination, or for ever without a sweeper",
                 "start the relay from the table's stream (AWS::Lambda::EventSourceMapping)",
             );
         }
@@ -209,6 +209,15 @@ impl<'a> Doctor<'a> {
                 WAIT_FOR_SWEEPER,
                 Command::aws("lambda update-event-source-mapping --enabled").option("uuid", &mapping.id),
             );
+        } else if let Some(problem) = &mapping.problem {
+            self.report(
+                "relay-problem",
+                name,
+                format!("the last result of its event source mapping is {problem:?}"),
+                WAIT_FOR_SWEEPER,
+                "if Lambda cannot read the stream, allow the relay's role dynamodb:DescribeStream, GetRecords, GetShardIterator and \
+                 ListStreams, and check the table's KMS key; if the function fails, read its log",
+            );
         }
         if mapping.starts_at_latest {
             self.report(
@@ -216,7 +225,8 @@ impl<'a> Doctor<'a> {
                 name,
                 "it starts at the end of the stream (LATEST)",
                 "events that are written before its first poll wait for the sweeper",
-                "set StartingPosition to TRIM_HORIZON",
+                "set StartingPosition to TRIM_HORIZON; CloudFormation needs two deployments for that: remove the mapping, and then add it \
+                 again",
             );
         }
     }
@@ -298,7 +308,7 @@ impl<'a> Doctor<'a> {
                 "stream-filter-pattern",
                 name,
                 "the filter of its event source mapping does not let every head through",
-                "the events of FIFO destinations wait a day for the sweeper, and can lose their order",
+                "the events of FIFO destinations wait 23 hours for the sweeper, and can lose their order",
                 format!("add the pattern {}", heads_pattern()),
             );
         }

@@ -35,12 +35,19 @@ pub(crate) struct Row {
     pub(crate) event: StoredEvent,
     /// Whether the row is in the index `pending`. If an outbox keeps rows, its sweeper reads only that index.
     pub(crate) has_pending: bool,
+    /// Whether the row lists the destinations that have accepted it, so that the sweeper retries the standard ones at once.
+    pub(crate) was_tried: bool,
 }
 
 impl Row {
     fn read(table: &str, item: &Item) -> Option<Self> {
         let has_pending = item.get("pending").is_some_and(AttributeValue::is_s);
-        Some(Self { table: table.to_owned(), event: StoredEvent::read(item)?, has_pending })
+        Some(Self {
+            table: table.to_owned(),
+            event: StoredEvent::read(item)?,
+            has_pending,
+            was_tried: item.contains_key("accepted"),
+        })
     }
 
     /// Returns whether `text` is the id or the key of the event, or the sort key that the relay logs.

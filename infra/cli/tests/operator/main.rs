@@ -49,4 +49,5 @@ mod tabs;
 mod timers;
 mod trace;
 mod unproven;
+mod unpublished;
 mod unrecorded;

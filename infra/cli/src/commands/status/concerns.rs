@@ -95,7 +95,8 @@ fn of_outbox(outbox: &Outbox, scope: &Options) -> Vec<Concern> {
     for relay in &outbox.relays {
         let name = &relay.name;
         if relay.is_paused {
-            let text = format!("{name} is disabled, so events wait for the sweeper");
+            let text =
+                format!("{name} is disabled, so events wait for the sweeper, and 23 hours for a FIFO destination");
             concerns.push(Concern::warning(table, "relay disabled", text, doctor.clone()));
         }
         if relay.dead_letters > 0 {

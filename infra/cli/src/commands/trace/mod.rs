@@ -9,6 +9,7 @@
 
 mod capped;
 mod delivery;
+mod forecast;
 mod mistyped;
 mod publication;
 mod remedy;

@@ -1,22 +1,28 @@
 //! How an event left its producer.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use oncebox::operations::StoredEvent;
+use oncebox::outbox::Routes;
+use oncebox::relay::Order;
 
+use super::forecast::Forecast;
 use super::search::Lead;
 use super::story::{Step, What};
 use crate::aws::Aws;
 use crate::deployment::connections::{Connections, Outbox};
 use crate::deployment::subscriptions::Reach;
-use crate::deployment::system::{Setting, System};
+use crate::deployment::system::{Function, Setting, System};
 use crate::monitoring::logs::{self, FailedAttempt};
 use crate::shell::{Command, Suggest};
 use crate::tables::outbox::Row;
 use crate::text::{Text, text};
 use crate::wording::{self, count};
 
-const NOT_SWEPT: &str = "cannot find the event, because its row lacks the attribute pending";
+/// How long a relay that works can take, with a cold start and the first poll of a new shard.
+const USUAL_DELAY: Duration = Duration::from_secs(60);
+const RELEASE: &str = "docs/operations.md#release-events-that-wait-for-the-relay";
 
 /// Returns when the event was written and published. `is_rejected` says that its publisher has quarantined it.
 pub(super) async fn steps(
@@ -43,10 +49,24 @@ pub(super) async fn steps(
         return vec![written, Step::new(event.published_at, relay, What::Published, "")];
     }
 
-    let (detail, next) = match connections.outbox(table).filter(|outbox| !outbox.is_selected) {
-        Some(outbox) => (accepted_by(event), advice_for_unselected(selected, connections, outbox, row)),
-        None => find_cause(aws, system, row).await,
+    let unselected = connections.outbox(table).filter(|outbox| !outbox.is_selected);
+    let attempts = if unselected.is_none() { failed_attempts(aws, system, row).await } else { Vec::new() };
+    let causes = causes(system, row, &attempts);
+    let is_held = row.was_tried || matches!(event.order, Order::HeadPosition | Order::RecordPosition);
+    if causes.is_empty() && !is_held && wording::age(event.created_at, aws.database.now()) < USUAL_DELAY {
+        return vec![written, Step::new(None, relay, What::BeingPublished, "")];
+    }
+
+    let forecast = Forecast::of(system, row, aws.database.now());
+    let next = match unselected {
+        Some(outbox) => advice_for_unselected(selected, connections, outbox, row, &forecast),
+        // Events with the same error share a log line, which has only one of their ids.
+        None if attempts.is_empty() && is_routed(system, row) => {
+            [advice(system, &forecast), log_searches(system, row)].concat()
+        }
+        None => advice(system, &forecast),
     };
+    let detail = [vec![accepted_by(event)], causes].concat().join("; ");
     vec![written, Step { next, ..Step::new(None, relay, What::NotPublished, detail) }]
 }
 
@@ -70,61 +90,79 @@ fn accepted_by(event: &StoredEvent) -> String {
     }
 }
 
-/// Returns whether the sweeper can find the row.
-fn is_swept(system: &System, row: &Row) -> bool {
-    row.has_pending || system.keep_days(&row.table) == 0
+fn is_routed(system: &System, Row { table, event, .. }: &Row) -> bool {
+    let routes = system.routes(table);
+    routes.all().next().is_none() || !routes.destinations(&event.route, &event.event_type).is_empty()
+}
+
+fn publishers<'a>(system: &'a System, row: &'a Row) -> impl Iterator<Item = &'a Function> {
+    system.functions.iter().filter(|one| one.is_publisher() && one.setting(Setting::OutboxTable) == Some(&row.table))
+}
+
+async fn failed_attempts(aws: &Aws, system: &System, row: &Row) -> Vec<FailedAttempt> {
+    let mut attempts = Vec::new();
+    for publisher in publishers(system, row) {
+        attempts.extend(logs::failed_attempts(aws, publisher, &row.event.event_id, 0..=i64::MAX).await);
+    }
+    attempts
+}
+
+fn log_searches(system: &System, row: &Row) -> Vec<Text> {
+    let search = |one: &Function| Command::read_log(&one.log_group, "10m").option("filter-pattern", "error");
+    BTreeSet::from_iter(publishers(system, row).map(search)).into_iter().map(Text::from).collect()
+}
+
+/// Returns what the logs, the routes and the mappings of the event's relays say about an unpublished event.
+fn causes(system: &System, row: &Row, attempts: &[FailedAttempt]) -> Vec<String> {
+    let (Row { table, event, .. }, mut causes) = (row, Vec::new());
+    if let Some(FailedAttempt { at, error, .. }) = attempts.iter().max() {
+        let (attempts, at) = (count(attempts.len(), "failed attempt"), wording::time(*at));
+        causes.push(format!("{attempts}, the last one at {at}: {error}"));
+    } else if !is_routed(system, row) {
+        causes.push(format!("there is no route {:?} in ROUTES", event.route));
+    }
+
+    let has_route = |relay: &&Function| {
+        let routes = relay.setting(Setting::Routes).and_then(|routes| routes.parse::<Routes>().ok());
+        routes.is_some_and(|routes| !routes.destinations(&event.route, &event.event_type).is_empty())
+    };
+    for Function { name, mappings, .. } in system.relays(table).filter(has_route) {
+        for mapping in mappings.iter().filter(|mapping| mapping.reads_table(table)) {
+            if mapping.is_disabled() {
+                causes.push(format!("the event source mapping of {name} is disabled"));
+            } else if let Some(problem) = &mapping.problem {
+                causes.push(format!("the event source mapping of {name} reports {problem:?}"));
+            }
+        }
+    }
+    causes
 }
 
 /// Returns what to do about an unpublished event of an outbox outside the selection, if a selected consumer waits for it.
-fn advice_for_unselected(selected: &System, connections: &Connections, outbox: &Outbox, row: &Row) -> Vec<Text> {
-    let Row { table, event, .. } = row;
+fn advice_for_unselected(
+    selected: &System,
+    connections: &Connections,
+    outbox: &Outbox,
+    Row { table, event, .. }: &Row,
+    forecast: &Forecast,
+) -> Vec<Text> {
     let is_awaited = selected.consumers().any(|consumer| connections.reach(consumer, outbox, event) != Reach::Refused);
-    let sweep = if is_swept(&connections.publishing, row) { "retries the event every minute" } else { NOT_SWEPT };
-    let advice = is_awaited.then(|| text!("the sweeper of {table} {sweep}; if it stays, tell its owner"));
-    advice.into_iter().collect()
-}
-
-/// Searches the publishers' logs and routes for the reason why an event is unpublished. Returns the detail and the advice.
-async fn find_cause(aws: &Aws, system: &System, row: &Row) -> (String, Vec<Text>) {
-    let Row { table, event, .. } = row;
-    let (mut attempts, mut searches) = (Vec::new(), BTreeSet::new());
-    for publisher in
-        system.functions.iter().filter(|one| one.is_publisher() && one.setting(Setting::OutboxTable) == Some(table))
-    {
-        attempts.extend(logs::failed_attempts(aws, publisher, &event.event_id, 0..=i64::MAX).await);
-        searches.insert(Command::read_log(&publisher.log_group, "10m").option("filter-pattern", "error"));
-    }
-
-    let mut detail = accepted_by(event);
-    if let Some(FailedAttempt { at, error, .. }) = attempts.iter().max() {
-        let (attempts, at) = (count(attempts.len(), "failed attempt"), wording::time(*at));
-        detail = format!("{detail}; {attempts}, the last one at {at}: {error}");
-    }
-
-    let mut next = advice_for_selected(system, row);
-    // Events with the same error share a log line, which has only one of their ids.
-    if attempts.is_empty() {
-        let routes = system.routes(table);
-        if routes.all().next().is_some() && routes.destinations(&event.route, &event.event_type).is_empty() {
-            detail = format!("{detail}; there is no route {:?} in ROUTES", event.route);
-        } else {
-            next.extend(searches.into_iter().map(Text::from));
-        }
-    }
-    (detail, next)
+    Vec::from_iter(is_awaited.then(|| text!("in the outbox {table}, {}; if it stays, tell its owner", forecast.text())))
 }
 
 /// Returns what to do about an unpublished event of a selected outbox, whatever the cause is.
-fn advice_for_selected(system: &System, row: &Row) -> Vec<Text> {
-    let mut next = if is_swept(system, row) {
-        vec!["the sweeper retries the event every minute; fix the cause, and if there is none, look for it:".into()]
-    } else {
-        vec![
-            text!(
-                "the sweeper {NOT_SWEPT}; unless its work was done another way, let an administrator copy pk to that attribute"
-            ),
+fn advice(system: &System, forecast: &Forecast) -> Vec<Text> {
+    let what = forecast.text();
+    let mut next = match forecast {
+        Forecast::NotSwept => vec![
+            text!("{what}; unless its work was done another way, let an administrator copy pk to that attribute"),
             "if the event then stays, fix the cause, and if there is none, look for it:".into(),
-        ]
+        ],
+        Forecast::WaitsForRelay { .. } => vec![
+            text!("{what}; only if the relay cannot be repaired, see {RELEASE}"),
+            "repair the relay, and if its fault is not known, look for it:".into(),
+        ],
+        Forecast::Swept { .. } => vec![text!("{what}; fix the cause, and if there is none, look for it:")],
     };
     next.push(Suggest::Doctor.within(&system.scope).into());
     next

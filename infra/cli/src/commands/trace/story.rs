@@ -156,6 +156,8 @@ pub(crate) struct Step {
 pub(crate) enum What {
     Written,
     Published,
+    /// The row is new, and nothing is known to keep it from being published.
+    BeingPublished,
     NotPublished,
     Call,
     CallAbandoned,
@@ -211,6 +213,7 @@ impl What {
         match self {
             Self::Written => "written",
             Self::Published => "published",
+            Self::BeingPublished => "being published",
             Self::NotPublished => "not published",
             Self::Call => "HTTP call",
             Self::CallAbandoned => "call abandoned",
@@ -311,11 +314,13 @@ impl Event {
             What::NotPublished => Some(what.name().to_owned()),
             _ => None,
         });
+        let is_new = steps.iter().any(|step| step.what == What::BeingPublished);
+        let usual = if is_new { What::BeingPublished } else { What::Published };
         Listed {
             event_id,
             event_type,
             is_problem: problem.is_some(),
-            state: problem.unwrap_or_else(|| "published".to_owned()),
+            state: problem.unwrap_or_else(|| usual.name().to_owned()),
         }
     }
 
@@ -391,7 +396,12 @@ impl Trace {
             step.is_stop()
                 || matches!(
                     step.what,
-                    What::NoRecord | What::Doubtful | What::Unread | What::Discarded | What::Cancelled
+                    What::BeingPublished
+                        | What::NoRecord
+                        | What::Doubtful
+                        | What::Unread
+                        | What::Discarded
+                        | What::Cancelled
                 )
         };
         self.limits.is_empty()
@@ -442,6 +452,9 @@ impl Trace {
             format!("{}, and {}", count(self.all().len(), "event"), count(self.warnings.len(), "warning"))
         } else if self.steps().any(|step| step.what == What::Doubtful) {
             format!("{}, and some are doubtful", count(self.all().len(), "event"))
+        } else if self.steps().any(|step| step.what == What::BeingPublished) {
+            let new = self.steps().filter(|step| step.what == What::BeingPublished).count();
+            format!("Being published: {new} of {}", count(self.all().len(), "event"))
         } else if self.omits_other_entities {
             format!("{}, and none has stopped", count(self.all().len(), "event"))
         } else if self.is_complete() && !self.left_out.is_empty() {

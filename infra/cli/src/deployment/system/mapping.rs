@@ -11,6 +11,8 @@ pub(crate) struct Mapping {
     /// The ARN of the queue or stream.
     pub(crate) source: String,
     pub(crate) state: String,
+    /// The last result, if Lambda calls it a problem, such as a stream that it may not read.
+    pub(crate) problem: Option<String>,
     pub(crate) reports_failures: bool,
     pub(crate) batching_window: Duration,
     /// The ARN of the queue, topic or bucket for stream records that were given up.
@@ -47,6 +49,7 @@ impl Mapping {
             id: mapping.uuid().unwrap_or_default().to_owned(),
             source: mapping.event_source_arn().unwrap_or_default().to_owned(),
             state: mapping.state().unwrap_or_default().to_owned(),
+            problem: mapping.last_processing_result().filter(|result| result.starts_with("PROBLEM")).map(str::to_owned),
             reports_failures: mapping
                 .function_response_types()
                 .iter()

@@ -49,6 +49,7 @@ settings! {
     Routes = "ROUTES",
     SnsRetryDays = "SNS_RETRY_DAYS",
     Sweep = "SWEEP",
+    SweepAfterSeconds = "SWEEP_AFTER_SECONDS",
     TimersTable = "TIMERS_TABLE",
 }
 

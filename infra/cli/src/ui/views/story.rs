@@ -96,7 +96,7 @@ fn step(event: &Event, step: &Step, axis: &Axis, scope: &Options, allow_writes: 
     let tone = match step.what {
         _ if step.is_stop() && step.what != What::Failed => Tone::Bad,
         What::Applied => Tone::Good,
-        What::Written | What::Published | What::Call => Tone::Info,
+        What::Written | What::Published | What::BeingPublished | What::Call => Tone::Info,
         What::Failed | What::FailedEarlier | What::Doubtful | What::Unread => Tone::Warning,
         What::Quarantined | What::NotPublished | What::Paused | What::LostInRestore | What::Unsubscribed => Tone::Bad,
         What::Cancelled | What::CallAbandoned | What::Discarded | What::Action(_) | What::NoRecord => Tone::Neutral,

@@ -39,6 +39,8 @@ pub(crate) struct Account {
     /// The event types that a function lists as handled. Other functions cannot list theirs.
     pub(crate) handlers: BTreeMap<String, Vec<&'static str>>,
     pub(crate) is_paused: bool,
+    /// The `LastProcessingResult` of every mapping.
+    pub(crate) last_result: Option<&'static str>,
     /// When every function was last updated.
     pub(crate) deployed_at: Option<jiff::Timestamp>,
     /// The ARNs of the queues whose mappings Lambda has disabled.
@@ -127,6 +129,13 @@ impl Event {
             "data": {"tenant": self.tenant},
         });
         event.to_string()
+    }
+
+    pub(crate) fn unpublished(&self) -> Item {
+        let mut row = self.row();
+        row.remove("published_at");
+        row.insert("pending".to_owned(), row["pk"].clone());
+        row
     }
 
     pub(crate) fn row(&self) -> Item {
@@ -302,7 +311,7 @@ impl Account {
         };
         let state =
             |source: &str| if self.is_paused || self.disabled.contains(source) { "Disabled" } else { "Enabled" };
-        let mapping = |(name, source): &(String, String)| json!({"UUID": source, "FunctionArn": format!("{FUNCTION}:{name}"), "EventSourceArn": source, "State": state(source)});
+        let mapping = |(name, source): &(String, String)| json!({"UUID": source, "FunctionArn": format!("{FUNCTION}:{name}"), "EventSourceArn": source, "State": state(source), "LastProcessingResult": self.last_result});
         let path = Vec::from_iter(call.name.split('?').next()?.trim_matches('/').split('/'));
         Some(match path[..] {
             [_, "functions"] => json!({"Functions": Value::from_iter(self.functions.iter().map(function))}),
