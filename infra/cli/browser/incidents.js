@@ -24,9 +24,134 @@ async function click(name) {
 const message = (id) => visit(`message?event=api%23${id}&consumer=billing`);
 const history = () => page.locator("section", { hasText: "History in UTC" }).innerText();
 
+const headline = () => page.locator(".banner h2").last().innerText();
+const ticked = () => page.locator("[data-id]:checked").evaluateAll((boxes) => boxes.map((box) => box.dataset.id));
+
 async function selectAll() {
   await visit("quarantine");
   await page.getByLabel("Select all shown").check();
+}
+
+async function followAHealthyOrder() {
+  await system("write event", "1");
+  for (const next of ["apply event", "mark as published"]) {
+    await visit("trace?event=Order%23o-0");
+    assert.equal(await headline(), "Being published: 1 of 1 event");
+    assert.doesNotMatch(await shown(), /stopped/i);
+    assert.equal(await page.locator("main .bad").count(), 0);
+    await system(next);
+  }
+  await person.inspect("being-published");
+  await visit("trace?event=Order%23o-0");
+  assert.doesNotMatch(await shown(), /stopped|being published/i);
+
+  await system("write event", "120");
+  await visit("trace?event=Order%23o-0");
+  assert.equal(await headline(), "The chain stopped at shop-relay");
+}
+
+async function searchForAnIdWithoutItsSource() {
+  await system("quarantine", "0");
+  await system("apply event");
+  await visit("trace?event=e-0");
+  assert.match(await shown(), /The inboxes were not searched[^]*search for SOURCE#ID/);
+  assert.doesNotMatch(await shown(), /no consumer has applied/);
+}
+
+async function followAnEditedMessage() {
+  await system("quarantine", "1");
+  await message("e-0");
+  await person.follow("link", "Show the body");
+  const body = page.getByLabel("Body");
+  await body.fill((await body.inputValue()).replace('"e-0"', '"e-new"'));
+  await click("Replace the body");
+  // The scripted account carries out only the deletes of a transaction.
+  await system("quarantine again", "e-0");
+  await message("e-0");
+  assert.match(await history(), /edit with the new id api#e-new by/);
+  assert.match(await click("Redrive"), /redrive: 1 of 1/);
+  await system("forget the inbox");
+  await system("quarantine again", "e-new");
+
+  await visit("trace?event=api%23e-0");
+  assert.equal(await headline(), "The result of a message is not known");
+  assert.doesNotMatch(await shown(), /No problem|nothing needs a person/);
+  await person.inspect("edited");
+  await person.follow("link", "api#e-new", "The chain stopped at billing");
+}
+
+async function cancelAReplacement() {
+  await system("quarantine", "3");
+  await visit("quarantine?consumer=billing");
+  for (const id of ["api#e-0", "api#e-1"]) await page.getByLabel(`Select ${id}`).check();
+  for (const find of ['"o-1"', "nowhere"]) {
+    await button("Edit…").click();
+    await page.getByLabel("Find").fill(find);
+    await click("Replace…");
+    await person.follow("link", "Cancel", "2 of 3 selected");
+    assert.deepEqual((await ticked()).toSorted(), ["api#e-0", "api#e-1"]);
+    assert.equal(await page.getByLabel("Consumer").inputValue(), "billing");
+  }
+  await visit("quarantine");
+  assert.deepEqual(await ticked(), []);
+}
+
+async function denyACallWithoutAStatus() {
+  const status = page.getByLabel("Status of the response");
+  await system("unknown call");
+  await message("e-0");
+  await status.fill("");
+  assert.match(await click("The call was not carried out"), /resolve: 1 of 1/);
+
+  await system("unknown call");
+  await selectAll();
+  await button("Resolve…").click();
+  await status.fill("");
+  assert.match(await click("They were not carried out"), /resolve: 1 of 1/);
+
+  const refused = "The call was refused, so send it again";
+  await system("unknown call");
+  await system("response", "200");
+  await message("e-0");
+  assert.equal(await button(refused).count(), 0, "a success without a body is no refusal");
+  await system("response", "402");
+  await message("e-0");
+  await person.inspect("stored-refusal");
+  assert.match(await click(refused), /resolve: 1 of 1/);
+  assert.match(person.lastQuestion, /^Has bank confirmed that it refused the call of .* status 402 is then deleted/);
+  await visit("trace?event=api%23e-0");
+  assert.match(await shown(), /resolved as refused/);
+}
+
+async function resumeWhereItSaysPaused() {
+  await system("write event", "120");
+  await system("mark as published");
+  await visit("./");
+  await page.getByLabel("Consumer").selectOption("billing");
+  assert.match(await click("Pause"), /Paused billing/);
+  await system("pause");
+  await person.inspect("paused");
+  assert.match(await click("Resume billing"), /Resumed billing/);
+  for (const address of ["trace?event=api%23e-0", "./"]) {
+    await visit(address);
+    await button("Resume billing").waitFor();
+    await person.inspect(`paused-${address.replace(/\W/g, "")}`);
+    assert.match(await click("Resume billing"), /Resumed billing/);
+  }
+}
+
+async function scrollOnAPhone() {
+  await system("quarantine", "15");
+  await page.setViewportSize({ width: 360, height: 640 });
+  await visit("quarantine");
+  const last = page.locator("[data-id]").last();
+  await last.check();
+  await last.scrollIntoViewIfNeeded();
+  for (const one of await page.locator("#selection fieldset > button").all()) {
+    const { x, y, width, height } = await one.boundingBox();
+    assert(x >= 0 && x + width <= 360 && y >= 0 && y + height <= 640 / 3, `${await one.innerText()} is not at the top`);
+  }
+  await page.setViewportSize({ width: 1280, height: 600 });
 }
 
 async function askBeforeAReplacement() {
@@ -189,6 +314,8 @@ async function correctAResolution() {
   await page.getByLabel("Status of the response").fill("500");
   assert.match(await click("They were carried out"), /resolve: 1 of 1/);
   assert.match(person.lastQuestion, /about o-0 with status 500\?/);
+  await visit("trace?event=api%23e-0");
+  assert.match(await shown(), /resolved as executed[^]*with status 500 by/);
 
   await system("unknown call");
   await system("response", "500");
@@ -326,10 +453,9 @@ async function keepThePlace() {
   await person.inspect("case");
 }
 
-/** Only on a wide screen does the bar of actions stay on top of the list. */
 async function tabBackwardsUnderTheBar() {
   await selectAll();
-  for (const width of [1280, 900]) {
+  for (const width of [360, 1280, 900]) {
     await page.setViewportSize({ width, height: 600 });
     await page.locator("tbody a").last().focus();
     for (const focused = page.locator("tbody :focus"); await focused.count(); await page.keyboard.press("Shift+Tab")) {
@@ -348,6 +474,13 @@ async function readLongNames() {
   }
 }
 
+await followAHealthyOrder();
+await searchForAnIdWithoutItsSource();
+await followAnEditedMessage();
+await cancelAReplacement();
+await denyACallWithoutAStatus();
+await resumeWhereItSaysPaused();
+await scrollOnAPhone();
 await askBeforeAReplacement();
 await warnBeforeBrokenJson();
 await leaveWhileTheBodiesAreCounted();

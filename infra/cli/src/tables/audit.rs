@@ -8,6 +8,7 @@
 //! decision in a restore is `restore#{consumer}`. The row of a repair also has the message's `error` and `failed_at`. A
 //! failed repair gets `refused_at` if it has changed nothing, and histories leave it out. Otherwise it gets
 //! `unconfirmed_at`. So does a failed change of a timer, whose `action` can end with [`FOR_THE_EVENT`] and an event's id.
+//! A resolution can have the `status` of its response, and an edit the `new_key` of its event. Only stories show these two.
 //!
 //! `audit#spans#{function}` records a function's restores. Its `action` is `begun`, `finished` or `abandoned`, a space,
 //! and a value of `RESTORE_SPAN`.
@@ -49,6 +50,28 @@ pub(crate) struct Action {
     /// Whether it has ended with an error after which it can have taken effect.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unconfirmed: bool,
+    #[serde(flatten)]
+    pub(crate) given: Given,
+}
+
+/// What a person has given to a repair.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct Given {
+    /// The status of a resolution's response.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) status: Option<u16>,
+    /// The source and the id of an edited event, if the edit has changed them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) new_key: Option<String>,
+}
+
+impl Given {
+    /// Returns the words that follow the name of the action.
+    pub(crate) fn text(&self) -> String {
+        let status = self.status.map(|status| format!("with status {status} "));
+        let key = self.new_key.as_ref().map(|key| format!("with the new id {key} "));
+        status.or(key).unwrap_or_default()
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -150,7 +173,22 @@ pub(crate) async fn record_repair(
     user: &str,
     action: &str,
 ) -> Result<Record, Failure> {
-    write(aws, table, &entry.key.pk, user, action, cause_of(entry)).await.map_err(nothing_done)
+    record_given(aws, table, entry, user, action, &Given::default()).await
+}
+
+/// Records a repair like [`record_repair`], with what the person has given to it.
+pub(crate) async fn record_given(
+    aws: &Aws,
+    table: &str,
+    entry: &Entry,
+    user: &str,
+    action: &str,
+    given: &Given,
+) -> Result<Record, Failure> {
+    let mut row = cause_of(entry);
+    row.extend(given.status.map(|status| ("status".to_owned(), AttributeValue::N(status.to_string()))));
+    row.extend(given.new_key.clone().map(|key| ("new_key".to_owned(), AttributeValue::S(key))));
+    write(aws, table, &entry.key.pk, user, action, row).await.map_err(nothing_done)
 }
 
 /// Records a final discard once its inbox row is written. The record of a refused one would keep replays from sending the event.
@@ -244,12 +282,13 @@ pub(crate) fn read(row: &Item) -> Option<Action> {
         return None;
     }
     let text = |name| row.get(name)?.as_s().ok().cloned();
-    let time = |name| row.get(name)?.as_n().ok()?.parse().ok();
-    let cause = time("failed_at").zip(text("error")).map(|(failed_at, error)| Cause { failed_at, error });
+    let number = |name| row.get(name)?.as_n().ok()?.parse::<i64>().ok();
+    let cause = number("failed_at").zip(text("error")).map(|(failed_at, error)| Cause { failed_at, error });
     Some(Action {
         cause,
+        given: Given { status: number("status").and_then(|status| status.try_into().ok()), new_key: text("new_key") },
         is_unconfirmed: row.contains_key(UNCONFIRMED_AT),
-        at: time("at")?,
+        at: number("at")?,
         user: text("user")?,
         name: text("action")?,
     })
@@ -268,6 +307,7 @@ mod tests {
                 name: name.to_owned(),
                 cause: Some(Cause { failed_at, error: String::new() }),
                 is_unconfirmed: false,
+                given: Given::default(),
             };
             Vec::from_iter(without_failed_discards(all.iter().map(action).collect()).into_iter().map(|one| one.name))
         };

@@ -20,7 +20,7 @@ impl Print for Trace {
         });
         screen.table(["REQUESTED (UTC)", "BY", "COMMAND", "RESULT"], actions);
         let ending = self.ending() + ".";
-        if self.has_problem() || !self.warnings.is_empty() || !self.further_checks.is_empty() {
+        if self.has_problem() || self.has_doubt() {
             screen.line(ending);
         } else {
             screen.all_clear(&ending);

@@ -162,7 +162,7 @@ impl Ui<'_> {
                 let options = switch::Switch { consumer, writing: ASKED, with_span: false };
                 let switched = switch::run(aws, system, &Form::Confirmed, &options, enable).await?;
                 self.live.forget_deployment();
-                views::actions::switched(&switched)
+                views::actions::switched(&switched, &options.consumer)
             }
         })
     }

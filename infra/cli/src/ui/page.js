@@ -81,6 +81,25 @@ function offerReplacement() {
   selection.querySelector("[value=edit]").disabled = !selection.elements.find.value;
 }
 
+/** Remembers the list and its ticks while a question about them is open. */
+function noteSelection(form) {
+  if (form === selection) {
+    const names = [...document.querySelectorAll("[data-id]:checked")].map((box) => box.name);
+    sessionStorage.setItem("selection", JSON.stringify({ search: location.search, names }));
+  } else if (form.getAttribute("action") !== "replace") sessionStorage.removeItem("selection");
+}
+
+/** Lets Cancel lead back to that list, and ticks its messages again. A message that has changed since has another name. */
+function restoreSelection() {
+  const noted = JSON.parse(sessionStorage.getItem("selection"));
+  if (!noted) return;
+  for (const link of document.querySelectorAll("[data-back-to-selection]")) link.href = `quarantine${noted.search}#selection`;
+  if (location.hash !== "#selection") return;
+  for (const box of document.querySelectorAll("[data-id]")) box.checked = noted.names.includes(box.name);
+  // After an action, the key Back must show no ticks.
+  history.replaceState(null, "", `quarantine${noted.search}`);
+}
+
 /** Selects the consumer that was last chosen in this tab, so that Resume after Pause is about the same one. */
 function keepConsumer() {
   const last = sessionStorage.getItem("consumer");
@@ -112,6 +131,7 @@ async function showStoppedWork() {
 }
 
 if (live) watch();
+restoreSelection();
 if (selection) for (const name of ["change", "pageshow"]) addEventListener(name, showSelection);
 if (selection) for (const name of ["input", "pageshow"]) addEventListener(name, offerReplacement);
 if (switched) keepConsumer();
@@ -133,8 +153,9 @@ addEventListener("submit", (event) => {
   if (event.target === selection) question = question?.replace(/\{(\w+)\}/g, (_, name) => SELECTED[name]());
   const consumer = event.target.querySelector("select[name=consumer]");
   if (consumer) question = question?.replace("{selected}", () => consumer.value);
-  if (question && !confirm(question)) event.preventDefault();
-  else sentAt = performance.now();
+  if (question && !confirm(question)) return event.preventDefault();
+  sentAt = performance.now();
+  noteSelection(event.target);
 });
 
 addEventListener("click", async ({ target }) => {

@@ -176,14 +176,13 @@ async fn repair_picked(aws: &Aws, system: &System, picked: &Picked) -> Result<Re
             return ask_to_replace(aws, system, replace).await;
         }
         PickedVerb::Executed | PickedVerb::NotExecuted => {
-            let status =
-                picked.status.parse().map_err(|_| Failure::Usage("state the status of the response".into()))?;
             // A list shows no call, so it can make only the first resolution of an event.
             let executed = picked.verb == PickedVerb::Executed;
+            status_if(executed, &picked.status)?;
             let one = async |case: Case| {
                 let (shown, response) = (case.fingerprint(), picked.response.clone());
                 let Case { id: event, owner: consumer, .. } = case;
-                let (call, replaced) = (None, None);
+                let (status, call, replaced) = (picked.status.clone(), None, None);
                 resolve(aws, system, Resolution { event, consumer, shown, executed, status, response, call, replaced })
                     .await
             };
@@ -267,6 +266,11 @@ async fn edit(
     .await
 }
 
+fn status_if(is_executed: bool, typed: &str) -> Result<Option<u16>, Failure> {
+    let status = is_executed.then(|| typed.parse()).transpose();
+    status.map_err(|_| Failure::Usage("state the status of the response".into()))
+}
+
 async fn resolve(aws: &Aws, system: &System, resolution: Resolution) -> Result<Done, Failure> {
     let Resolution { event, consumer, executed, status, response: body, call, replaced, .. } = resolution;
     // A resolution without a redrive leaves the message as it was.
@@ -276,14 +280,14 @@ async fn resolve(aws: &Aws, system: &System, resolution: Resolution) -> Result<D
             if replaced.is_some() { "the stored response has changed" } else { "the call already has a response" };
         return Err(Failure::Usage(text!("{problem}; look at the message again")));
     }
-    let (not_executed, consumer) = (!executed, Some(consumer));
+    let (refused, consumer) = (!executed && replaced.is_some(), Some(consumer));
     let options = Resolve {
         event,
         call: call.and_then(|millis| Timestamp::from_millisecond(millis).ok()),
         executed,
-        not_executed,
-        refused: false,
-        status: Some(status),
+        not_executed: !executed && !refused,
+        refused,
+        status: status_if(executed, &status)?,
         body,
         file: None,
         header: Vec::new(),

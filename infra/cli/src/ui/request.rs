@@ -104,7 +104,9 @@ pub(super) struct Resolution {
     /// The fingerprint of the message that the page showed.
     pub(super) shown: u64,
     pub(super) executed: bool,
-    pub(super) status: u16,
+    /// Any text, because it is also sent with the button that does not need it.
+    #[serde(default)]
+    pub(super) status: String,
     #[serde(default)]
     pub(super) response: String,
     /// The start of the call that the page has shown, in epoch milliseconds.

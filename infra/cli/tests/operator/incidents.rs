@@ -19,7 +19,7 @@ const QUARANTINE: &str = "shop-quarantine";
 /// Starts again with this many messages in quarantine.
 fn quarantine(account: &mut Account, messages: usize) {
     (account.tables, account.denied, account.delayed, account.requests, account.fails_again) = Default::default();
-    account.unanswered = None;
+    (account.unanswered, account.is_paused) = (None, false);
     for number in 0..messages {
         account.quarantine(BILLING, &Event::new(&format!("e-{number}"), &format!("o-{number}")), BILLING);
     }
@@ -57,6 +57,22 @@ fn change(account: &mut Account, words: &[&str]) {
             add_unknown_call(account);
         }
         ["response", status] => add_response(account, status),
+        ["write event", seconds_ago] => {
+            quarantine(account, 0);
+            let written_at = now() - 1000 * seconds_ago.parse::<i64>().unwrap();
+            account.put(
+                "shop-outbox",
+                Event { written_at, occurred_at: written_at, ..Event::new("e-0", "o-0") }.unpublished(),
+            );
+        }
+        ["apply event"] => account.apply(BILLING, "e-0", now()),
+        ["mark as published"] => {
+            account.tables.get_mut("shop-outbox").unwrap()[0].insert("published_at".to_owned(), number(now()));
+        }
+        // The scripted consumer applies all that it gets.
+        ["forget the inbox"] => drop(account.tables.remove("shop-inbox")),
+        ["quarantine again", id] => account.quarantine(BILLING, &Event::new(id, "o-0"), BILLING),
+        ["pause"] => account.is_paused = true,
         ["timer"] => {
             quarantine(account, 0);
             account.set(BILLING, "TIMERS_TABLE", "timers");

@@ -251,7 +251,7 @@ async fn a_message_that_is_no_event_is_found_and_repaired(stack: &Stack, tool: &
     assert!(told.contains("redrive: 1 of 1 message") && told.contains("mistyped: no message in quarantine"), "{told}");
     wait_for(tool, "repaired", "billing applied").await;
     let story = tool.text(&["trace", id]);
-    assert!(story.contains("oncebox quarantine list") && !story.contains("nothing needs a person"), "{story}");
+    assert!(story.contains("oncebox trace 'order-api#repaired'") && story.contains("is not known"), "{story}");
     assert_eq!(story.matches("failed earlier").count(), 1, "{story}");
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use oncebox::event::MessageAttribute;
+use oncebox::event::{Envelope, MessageAttribute};
 use oncebox::operations::{CallState, PendingCall, PendingCalls, Quarantine, Summary};
 use oncebox::quarantine::QuarantinedMessage;
 use oncebox::time::Deadline;
@@ -20,7 +20,7 @@ use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::refusal::Refusal;
 use crate::shell::Suggest;
-use crate::tables::audit;
+use crate::tables::audit::{self, Given};
 use crate::tables::quarantined;
 use crate::text::{Text, text};
 use crate::wording::count;
@@ -86,7 +86,8 @@ pub(crate) async fn edit(
         return Ok(done);
     }
 
-    let mut record = audit::record_repair(aws, &table, &entry, &aws.user().await?, "edit").await?;
+    let given = Given { new_key: new_key(&entry.message, &message), ..Given::default() };
+    let mut record = audit::record_given(aws, &table, &entry, &aws.user().await?, "edit", &given).await?;
     let deadline = Deadline::after(aws.database.now(), TIMEOUT);
     // The call ends first. If the command stops in between, the entry still has the event, and the edit can be repeated.
     if let Some((calls, call)) = lost_call {
@@ -138,6 +139,12 @@ fn edited(
         return Err(Failure::Usage("the body is the same as before, so nothing was done".into()));
     }
     Ok(message)
+}
+
+/// Returns the key under which the edited event is applied or quarantined, if that is another one than the message has.
+fn new_key(original: &QuarantinedMessage, edited: &QuarantinedMessage) -> Option<String> {
+    let key = Envelope::from_message_body(&edited.body).ok()?.key();
+    (original.event_key.as_ref() != Some(&key)).then_some(key)
 }
 
 fn has_same_body(original: &QuarantinedMessage, edited: &QuarantinedMessage) -> bool {

@@ -24,7 +24,7 @@ use crate::deployment::system::System;
 use crate::failure::Failure;
 use crate::refusal::Refusal;
 use crate::shell::{Options, Suggest};
-use crate::tables::audit;
+use crate::tables::audit::{self, Given};
 use crate::tables::quarantined;
 use crate::text::{Text, text};
 use crate::wording::{NEVER_IF_PENDING, call_of, time};
@@ -90,6 +90,8 @@ pub(crate) struct StoredResponse {
     pub(crate) status: u16,
     /// Changes when the response is replaced by another one.
     pub(crate) fingerprint: u64,
+    /// A success without a body shows no refusal.
+    pub(crate) can_be_refusal: bool,
 }
 
 impl OpenCall {
@@ -109,7 +111,8 @@ impl StoredResponse {
     pub(crate) fn of(response: &Response) -> Self {
         let mut hasher = DefaultHasher::new();
         (response.status(), response.body(), Vec::from_iter(response.headers())).hash(&mut hasher);
-        Self { status: response.status(), fingerprint: hasher.finish() }
+        let can_be_refusal = !(response.is_success() && response.body().trim_ascii().is_empty());
+        Self { status: response.status(), fingerprint: hasher.finish(), can_be_refusal }
     }
 }
 
@@ -148,14 +151,15 @@ pub(crate) async fn resolve(
     }
 
     let user = aws.user().await?;
-    let action = match resolution {
-        Resolution::Executed(_) => "resolve as executed",
-        Resolution::Refused => "resolve as refused",
-        _ => "resolve as not executed",
+    let (action, status) = match &resolution {
+        Resolution::Executed(response) => ("resolve as executed", Some(response.status())),
+        Resolution::Refused => ("resolve as refused", None),
+        _ => ("resolve as not executed", None),
     };
+    let given = Given { status, ..Given::default() };
     let mut records = Vec::new();
     for (table, _, entry) in &entries {
-        records.push(audit::record_repair(aws, table, entry, &user, action).await?);
+        records.push(audit::record_given(aws, table, entry, &user, action, &given).await?);
     }
 
     let deadline = Deadline::after(aws.database.now(), TIMEOUT);
@@ -199,7 +203,7 @@ pub(crate) fn naming(call: &PendingCall) -> Options {
 
 /// Returns whether the stored response shows no refusal, although a handler can have failed on it.
 pub(crate) fn is_empty_success(call: &PendingCall) -> bool {
-    call.response.as_ref().is_some_and(|response| response.is_success() && response.body().trim_ascii().is_empty())
+    call.response.as_ref().is_some_and(|response| !StoredResponse::of(response).can_be_refusal)
 }
 
 /// Refuses an answer that can be about another call, because each resolution can be followed by a new one.

@@ -75,7 +75,7 @@ pub(crate) async fn run(aws: &Aws, system: &System, text: &str) -> Trace {
         }
     }
 
-    tracer.note_redrives(&trace);
+    trace.has_unknown_result = tracer.note_unknown_results(&trace);
     trace.warnings = tracer.warnings(&trace, &senders).await;
     // An event without a row can be of any selected outbox.
     let has_all_rows = !trace.is_empty() && trace.all().len() == outbox.rows.len() && trace.limits.is_empty();
@@ -146,9 +146,15 @@ impl Tracer<'_> {
             let (table, days) = (&outbox.table, count(outbox.keep_days as usize, "day"));
             trace.limits.push(text!("The outbox {table} keeps events for {days}, so older ones are not found."));
         }
-        trace
-            .limits
-            .push("If this is the id of an event, no consumer has applied it, or the inbox has forgotten it.".into());
+        // The key of an inbox row has the event's source.
+        let sources = Vec::from_iter(self.connections.publishing.event_sources()).join(", ");
+        trace.limits.push(match sources.as_str() {
+            _ if trace.searched.contains('#') => {
+                "If this is the SOURCE#ID of an event, no inbox has a row for it. Such rows expire.".into()
+            }
+            "" => "The inboxes were not searched, because that needs the source of the event.".into(),
+            _ => text!("The inboxes were searched only for events from {sources}. Their rows expire."),
+        });
         trace.limits.push("If the event comes from another system, search for SOURCE#ID.".into());
     }
 
@@ -180,15 +186,30 @@ impl Tracer<'_> {
         warnings
     }
 
-    /// Notes messages that cannot be followed. SQS gives each a new id, and an edit can change that of the event.
-    fn note_redrives(&self, trace: &Trace) {
+    /// Notes messages that cannot be followed, and returns whether there is one. SQS gives each a new id, and an edit can change
+    /// that of the event.
+    fn note_unknown_results(&self, trace: &Trace) -> bool {
+        let (scope, mut is_unknown) = (&self.system.scope, false);
         for (event, _) in trace.all() {
-            for who in self.system.consumers().map(Function::owner).filter(|who| event.ends_with_redrive(who)) {
-                let gap = text!("{} was redriven, and its result is not known", event.target);
-                let list = Suggest::ListQuarantine.within(&self.system.scope).option("consumer", who);
-                self.aws.gaps.add_expected(gap + "; it can be in quarantine again under another id, see: " + list);
+            for who in self.system.consumers().map(Function::owner) {
+                is_unknown |= event.ends_with(What::FailedEarlier, who);
+                if !event.ends_with(What::REDRIVE, who) {
+                    continue;
+                }
+                is_unknown = true;
+                let next = match event.new_key(who) {
+                    Some(key) => text!("an edit has changed its id, see: ") + Suggest::Trace.of(key, scope),
+                    None => {
+                        text!("it can be in quarantine again under another id, see: ")
+                            + Suggest::ListQuarantine.within(scope).option("consumer", who)
+                    }
+                };
+                self.aws
+                    .gaps
+                    .add_expected(text!("{} was redriven, and its result is not known; ", event.target) + next);
             }
         }
+        is_unknown
     }
 
     /// Finds a message, or an event that is in no outbox.

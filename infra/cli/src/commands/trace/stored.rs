@@ -131,7 +131,7 @@ impl Tables<'_> {
             stored.steps.push(quarantined(entry));
         }
         let mut failures: BTreeSet<i64> = entries.iter().map(|entry| entry.last_failed_at).collect();
-        for Action { at, user, name, cause, is_unconfirmed } in &actions {
+        for Action { at, user, name, cause, is_unconfirmed, given } in &actions {
             if let Some(cause) = cause
                 && failures.insert(cause.failed_at)
                 && !audit::is_edit(&actions, cause.failed_at, &cause.error)
@@ -152,12 +152,8 @@ impl Tables<'_> {
                 "resolve as not executed" => What::Action("resolved as not executed"),
                 _ => What::REDRIVE,
             };
-            stored.steps.push(Step::new(
-                Some(*at),
-                who,
-                what,
-                format!("by {user}{}", if *is_unconfirmed { NOT_CONFIRMED } else { "" }),
-            ));
+            let detail = format!("{}by {user}{}", given.text(), if *is_unconfirmed { NOT_CONFIRMED } else { "" });
+            stored.steps.push(Step { new_key: given.new_key.clone(), ..Step::new(Some(*at), who, what, detail) });
         }
 
         let has = |what| stored.steps.iter().any(|step| step.what == what);

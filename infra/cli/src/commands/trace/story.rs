@@ -61,6 +61,9 @@ pub(crate) struct Trace {
     pub(crate) further_checks: Vec<Text>,
     #[serde(skip)]
     pub(super) omits_other_entities: bool,
+    /// Whether a message has left a consumer's quarantine, and nothing shows what has become of it.
+    #[serde(skip)]
+    pub(crate) has_unknown_result: bool,
     /// Whether a consumer's queue or only topic is gone.
     #[serde(skip)]
     pub(super) has_cut_off_consumer: bool,
@@ -131,6 +134,9 @@ pub(crate) struct Step {
     /// What to do, if the chain has stopped here.
     #[serde(flatten, skip_serializing_if = "Vec::is_empty", serialize_with = "crate::text::next_and_captions")]
     pub(crate) next: Vec<Text>,
+    /// The source and the id that an edit has given to the event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) new_key: Option<String>,
     /// Why the message is in quarantine.
     #[serde(skip)]
     pub(super) reason: Option<Reason>,
@@ -253,6 +259,7 @@ impl Step {
             what,
             detail: detail.into(),
             next: Vec::new(),
+            new_key: None,
             reason: None,
             open_call: None,
             fingerprint: None,
@@ -300,10 +307,15 @@ impl Event {
         steps
     }
 
-    /// Returns whether the message was sent back to a consumer, and nothing is known of it since.
-    pub(super) fn ends_with_redrive(&self, consumer: &str) -> bool {
+    /// Returns whether a consumer has such a step, and nothing shows what has become of the event there.
+    pub(super) fn ends_with(&self, step: What, consumer: &str) -> bool {
         let own = || self.timeline.steps.iter().filter(|step| step.who == consumer).map(|step| step.what);
-        own().any(|what| what == What::REDRIVE) && !own().any(|what| what.is_final() || what == What::Failed)
+        own().any(|what| what == step) && !own().any(|what| what.is_final() || what == What::Failed)
+    }
+
+    /// Returns the key that the last edit has given to a consumer's message.
+    pub(super) fn new_key(&self, consumer: &str) -> Option<&str> {
+        self.timeline.steps.iter().rfind(|step| step.who == consumer && step.what == What::EDIT)?.new_key.as_deref()
     }
 
     fn listed(&self) -> Listed {
@@ -406,6 +418,7 @@ impl Trace {
         };
         self.limits.is_empty()
             && self.warnings.is_empty()
+            && !self.has_unknown_result
             && self.steps().any(|step| step.what == What::Applied)
             && !self.steps().any(is_open)
     }
@@ -417,6 +430,11 @@ impl Trace {
     /// Returns whether the chain has stopped, or a timer does not fire.
     pub(crate) fn has_problem(&self) -> bool {
         self.has_cut_off_consumer || self.steps().any(Step::is_stop) || self.timers.iter().any(Shown::needs_person)
+    }
+
+    /// Returns whether the story must not be taken for an all-clear, although nothing is known to have stopped.
+    pub(crate) fn has_doubt(&self) -> bool {
+        self.has_unknown_result || !self.warnings.is_empty() || !self.further_checks.is_empty()
     }
 
     /// Returns how the story ends.
@@ -446,6 +464,8 @@ impl Trace {
             format!("The chain stopped at {}", Vec::from_iter(stops).join(" and "))
         } else if self.has_cut_off_consumer {
             format!("{}, and a consumer is not connected", count(self.all().len(), "event"))
+        } else if self.has_unknown_result {
+            "The result of a message is not known".to_owned()
         } else if self.steps().any(|step| step.is_applied_since) {
             "A message is still in quarantine, but its event has been applied since".to_owned()
         } else if !self.warnings.is_empty() {

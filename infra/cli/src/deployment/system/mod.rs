@@ -137,12 +137,19 @@ impl System {
     pub(crate) fn event_keys(&self, text: &str) -> Vec<String> {
         // An id can contain this sign too.
         let key = text.contains('#').then(|| text.to_owned());
+        // The relay does not know the source of a row whose body is not an event.
+        self.event_sources().into_iter().chain([""]).map(|source| event_key(source, text)).chain(key).collect()
+    }
+
+    /// Returns the sources of the events that the functions emit, or say that they consume.
+    pub(crate) fn event_sources(&self) -> BTreeSet<&str> {
         let consumed =
             self.values(Setting::ConsumedSources).into_iter().flat_map(|list| list.split(',').map(str::trim));
-        let mut sources: BTreeSet<&str> = self.functions.iter().filter_map(Function::event_source).collect();
-        sources.extend(consumed.filter(|source| !source.is_empty()));
-        // The relay does not know the source of a row whose body is not an event.
-        sources.into_iter().chain([""]).map(|source| event_key(source, text)).chain(key).collect()
+        self.functions
+            .iter()
+            .filter_map(Function::event_source)
+            .chain(consumed.filter(|source| !source.is_empty()))
+            .collect()
     }
 }
 

@@ -11,6 +11,7 @@ use crate::commands::quarantine::resolve::{DEFAULT_STATUS, OpenCall, StoredRespo
 use crate::commands::report::Report;
 use crate::commands::switch::Switched;
 use crate::shell::{Command, Options, Suggest};
+use crate::text::Text;
 use crate::ui::request::Replace;
 use crate::wording::{REFUSED_FINAL_DISCARD, call_of, count, printable};
 
@@ -83,20 +84,24 @@ pub(super) fn of_message(
 fn resolution(OpenCall { started_at, provider, entity, response: stored }: &OpenCall, hidden: &Html) -> Html {
     let about = if entity.is_empty() { String::new() } else { format!(" about {}", printable(entity)) };
     let (provider, call) = (printable(provider), call_of(*started_at) + &about);
-    let Some(StoredResponse { status, fingerprint }) = stored else {
+    let Some(StoredResponse { status, fingerprint, can_be_refusal }) = stored else {
         return html! {
             p { "Ask " strong { (provider) } " whether it carried out " (call) "." }
             form.fields method="post" action="resolve" autocomplete="off" {
                 (hidden)
                 (response(Some(DEFAULT_STATUS)))
                 button name="executed" value="true" data-confirm=(resolve_question(&provider, &call, true)) { "The call was carried out" }
-                button name="executed" value="false" data-confirm=(resolve_question(&provider, &call, false)) { "The call was not carried out" }
+                button name="executed" value="false" formnovalidate data-confirm=(resolve_question(&provider, &call, false)) { "The call was not carried out" }
             }
         };
     };
     let question = format!(
         "Has {provider} confirmed that it answered {call} with status {STATUS}? The stored response with status {status} is \
          then deleted, with its body and headers."
+    );
+    let refusal = format!(
+        "Has {provider} confirmed that it refused {call} and did nothing? Never say so for a pending response. The stored response \
+         with status {status} is then deleted, and a new request is sent."
     );
     html! {
         p {
@@ -108,6 +113,9 @@ fn resolution(OpenCall { started_at, provider, entity, response: stored }: &Open
             input type="hidden" name="replaced" value=(fingerprint);
             (response(None))
             button name="executed" value="true" data-confirm=(question) { "Replace the response" }
+            @if *can_be_refusal {
+                button name="executed" value="false" formnovalidate data-confirm=(refusal) { "The call was refused, so send it again" }
+            }
         }
     }
 }
@@ -149,12 +157,12 @@ pub(super) fn of_selection(list: &str, scope: &Options) -> Html {
                 label { "Replace with" input name="replacement"; }
                 button.primary name="verb" value="edit" formnovalidate disabled { "Replace…" }
             }
-            // Only these buttons need the status, so all others have `formnovalidate`.
+            // Only one button needs the status, so all others have `formnovalidate`.
             div #resolve .card popover {
                 h3 { "What does " span #providers { "the provider" } " say about the selected calls?" }
                 (response(Some(DEFAULT_STATUS)))
                 button name="verb" value="executed" data-confirm=(resolve_question(PROVIDERS, &calls, true)) { "They were carried out" }
-                button name="verb" value="not_executed" data-confirm=(resolve_question(PROVIDERS, &calls, false)) { "They were not carried out" }
+                button name="verb" value="not_executed" formnovalidate data-confirm=(resolve_question(PROVIDERS, &calls, false)) { "They were not carried out" }
             }
         }
     }
@@ -210,7 +218,7 @@ pub(crate) fn final_question(plan: &Plan, list: &str, scope: &Options) -> Html {
         form.fields method="post" action="final-discard" {
             input type="hidden" name="target" value=(list);
             button.danger name="confirmed" value="true" { "Discard for good" }
-            a.button href="quarantine" { "Cancel" }
+            a.button href="quarantine" data-back-to-selection { "Cancel" }
         }
     };
     banner(Tone::Warning, "Confirm the final discard", details)
@@ -235,7 +243,7 @@ pub(in crate::ui) fn replace_question(plan: &Done, replace: &Replace, ids: &[Str
             input type="hidden" name="replacement" value=(replacement);
             input type="hidden" name="confirmed" value="true";
             button.danger { "Replace in " (count(plan.done, "message")) }
-            a.button href="quarantine" { "Cancel" }
+            a.button href="quarantine" data-back-to-selection { "Cancel" }
         }
     };
     banner(Tone::Warning, "Confirm the replacement", details)
@@ -252,7 +260,7 @@ pub(in crate::ui) fn nothing_to_replace(plan: &Done, Replace { list, find, repla
             label { "Find" input name="find" value=(find) required; }
             label { "Replace with" input name="replacement" value=(replacement); }
             button.primary { "Replace…" }
-            a.button href="quarantine" { "Cancel" }
+            a.button href="quarantine" data-back-to-selection { "Cancel" }
         }
     };
     banner(Tone::Neutral, "No body would change", details)
@@ -323,8 +331,28 @@ pub(crate) fn done(done: &Done, events: &[String]) -> Html {
     banner(tone, &done.headline(), details)
 }
 
-pub(crate) fn switched(switched: &Switched) -> Html {
-    let details = html! { p { (switched.consequence()) } p { a href="./" { "Back to the overview" } } };
+/// Returns a button for each consumer that the advice says to resume.
+pub(super) fn resume_in(next: &[Text]) -> Html {
+    let suggestions = next.iter().filter_map(|line| line.as_command()?.suggestion());
+    html! { @for (kind, consumer) in suggestions { @if let (Suggest::Resume, Some(consumer)) = (kind, consumer) { (resume(consumer)) } } }
+}
+
+fn resume(consumer: &str) -> Html {
+    html! {
+        form.resume method="post" action="switch" {
+            input type="hidden" name="consumer" value=(consumer);
+            button name="enable" value="true" { "Resume " (printable(consumer)) }
+        }
+    }
+}
+
+/// `name` is how the form has named the consumer.
+pub(crate) fn switched(switched: &Switched, name: &str) -> Html {
+    let details = html! {
+        p { (switched.consequence()) }
+        @if !switched.is_enabled { (resume(name)) }
+        p { a href="./" { "Back to the overview" } }
+    };
     let verb = if switched.is_enabled { "Resumed" } else { "Paused" };
     banner(Tone::Good, &format!("{verb} {}", switched.consumer), details)
 }

@@ -74,9 +74,9 @@ fn history(message: &Detail) -> Html {
     if !message.is_edited {
         failures.insert(message.last_failed_at, format!("quarantined as {}", message.reason));
     }
-    let describe = |Action { name, user, is_unconfirmed, .. }: &Action| match is_unconfirmed {
-        true => format!("{name} requested by {user}{NOT_CONFIRMED}"),
-        false => format!("{name} by {user}"),
+    let describe = |Action { name, user, is_unconfirmed, given, .. }: &Action| match is_unconfirmed {
+        true => format!("{name} {}requested by {user}{NOT_CONFIRMED}", given.text()),
+        false => format!("{name} {}by {user}", given.text()),
     };
     let actions = message.history.iter().map(|action| (action.at, describe(action)));
     let entries: BTreeSet<(i64, String)> = actions.chain(failures).collect();

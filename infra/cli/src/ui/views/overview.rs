@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use maud::{Html, html};
 
-use super::actions::SELECTED;
+use super::actions::{SELECTED, resume_in};
 use super::map::{self, Snapshot};
 use super::parts::{self, Tone, badge, banner, encoded, next_steps};
 use super::plots;
@@ -23,7 +23,7 @@ pub(crate) fn page(system: Option<&System>) -> Html {
         div #offline hidden { (banner(Tone::Warning, "The tool does not answer", offline)) }
         div #live { (parts::progress(&Progress::default())) }
         @if let Some(system) = system {
-            form.card.fields method="post" action="switch" {
+            form #deliveries .card.fields method="post" action="switch" {
                 div.grow { h2 { "Deliveries" } p.muted { "While a consumer is paused, its messages wait in its queue." } }
                 label { "Consumer" select name="consumer" { @for one in system.consumers() { option { (system.unique_name(one)) } } } }
                 button name="enable" value="false" data-confirm={ "Stop delivering messages to " (SELECTED) "?" } { "Pause" }
@@ -83,6 +83,8 @@ fn concern(concern: &Concern) -> Html {
                 a href="quarantine" { "Repair" }
             } @else if concern.state == LATE_TIMERS {
                 a href="timers" { "Timers" }
+            } @else {
+                (resume_in(&concern.next))
             }
         }
     }

@@ -18,7 +18,7 @@ struct Axis {
 pub(crate) fn page(trace: &Trace, scope: &Options, is_whole: bool, allow_writes: bool) -> Html {
     let (tone, ending) = if trace.has_problem() {
         (Tone::Bad, trace.ending())
-    } else if !trace.warnings.is_empty() || !trace.further_checks.is_empty() {
+    } else if trace.has_doubt() {
         (Tone::Warning, trace.ending())
     } else if !is_whole && trace.story.is_empty() {
         (Tone::Neutral, "No event was found in what could be read".to_owned())
@@ -114,10 +114,12 @@ fn step(event: &Event, step: &Step, axis: &Axis, scope: &Options, allow_writes: 
                 span.offset title={ (wording::time(at)) " UTC" } { "+" (millis(axis.offset(at))) }
             }
             @if !step.detail.is_empty() { p.detail { (printable(&step.detail)) } }
+            @if let Some(key) = &step.new_key { p.detail { "See the story of " (trace_link(key)) } }
             @if step.is_stop() {
                 div.remedy {
                     strong { @if step.is_applied_since { "Applied since" } @else { "Stopped here" } }
                     (next_steps(&step.next))
+                    @if allow_writes { (actions::resume_in(&step.next)) }
                     @if step.what == What::Quarantined {
                         @if let Some(standing) = standing(step) {
                             (actions::of_message(&event.target, &step.who, scope, standing, allow_writes))
