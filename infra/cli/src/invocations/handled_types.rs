@@ -55,6 +55,15 @@ async fn ask<'a>(aws: &Aws, consumer: &'a Function) -> Option<(&'a Function, Han
     }
 }
 
+/// Returns whether the consumer says that it acknowledges events of this type without a handler.
+pub(crate) async fn ignores(aws: &Aws, consumer: &Function, event_type: &String) -> bool {
+    if event_type.is_empty() || consumer.is_other_language {
+        return false;
+    }
+    let Ok(Some(handlers)) = list(aws, None, consumer).await else { return false };
+    !handlers.types.contains(event_type) && (handlers.ignored.contains(event_type) || !handlers.retries_others)
+}
+
 /// Asks a consumer for its handlers. Returns `None` for a function that works, but cannot list them.
 pub(crate) async fn list(
     aws: &Aws,

@@ -188,11 +188,7 @@ impl Doctor<'_> {
             );
         }
 
-        let hours = function
-            .setting(Setting::RetryHours)
-            .and_then(|hours| hours.parse().ok())
-            .unwrap_or(u64::from(oncebox::operations::DEFAULT_RETRY_HOURS));
-        if let Err(problem) = check_receive_count(Duration::from_secs(hours * 3600), queue.retention, actual) {
+        if let Err(problem) = check_receive_count(function.retry_window(), queue.retention, actual) {
             self.report(
                 "receive-count",
                 queue.name(),

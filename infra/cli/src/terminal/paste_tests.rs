@@ -71,6 +71,7 @@ fn suggested(kind: Suggest, id: &str) -> shell::Command {
     match kind {
         Status | Doctor | ListTimers | ReplayDryRun | Restore | RestoreDryRun => command,
         Trace | Pause | Resume | ResumeWithSpan | Erase | ShowTimers => command.operand(id),
+        CancelTimer => command.operand(id).operand(id).option("type", id),
         Reconcile => command.options(events.options()),
         Replay | ReplayMissing | ReplayToRecreatedQueue => {
             command.option("consumer", id).option("outbox", id).options(events.options())

@@ -19,10 +19,11 @@ use oncebox::event::{Envelope, Message};
 use oncebox::operations::Quarantine;
 use oncebox::quarantine::{QuarantinedMessage, Reason};
 use oncebox::time::Deadline;
-use oncebox_testing::{SqsBatch, item, text};
+use oncebox_testing::{SqsBatch, item, number, text};
 use oncebox_tests::{Paid, Stack};
 use serde_json::{Value, json};
 
+use crate::support::account::{Account, Change, DAY, Event, now, topic};
 use crate::support::aws::serve;
 use crate::support::fake::{FakeAws, page_of};
 use crate::support::rows::{event, kept, put, quarantined, timer};
@@ -278,5 +279,71 @@ async fn what_cannot_be_erased_is_named() {
         ["Erased 0 items", "AccessDeniedException", "your own tables", "dead-letter queues", "stream", "backups"]
     {
         assert!(told.contains(text), "{text}: {told}");
+    }
+}
+
+/// An order with a kept event, a timer for tomorrow, and the timer `again`, which has fired a minute ago.
+fn order_with_a_fired_timer() -> Account {
+    let mut account = Account::default();
+    account.add_outbox("shop");
+    account.add_consumer("shop", "search");
+    account.subscribe("shop-search", &topic("shop"));
+    account.set("shop-search", "TIMERS_TABLE", "timers");
+    account.set("shop-search", "EVENT_SOURCE", "api");
+    account.publish("shop", &Event::new("e-1", "o-1"));
+
+    let mut fired = item([("pk", text("Order#o-1")), ("sk", text("Reminded#again")), ("event_type", text("Reminded"))]);
+    fired.extend(item([("fired_id", text("event-again")), ("fired_at", number(now() - 60_000))]));
+    account.put("timers", fired);
+    account.put("timers", timer("Order#o-1", "tomorrow", 86_400));
+    account
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_waits_for_a_timer_that_can_still_send_a_deletion() {
+    fn replace_timer(account: &mut Account, seconds: i64) {
+        let mut waiting = timer("Order#o-1", "again", 0);
+        waiting.insert("due_at".to_owned(), number(now() + 1000 * seconds));
+        account.tables.get_mut("timers").unwrap()[0] = waiting;
+    }
+    fn fire_earlier(account: &mut Account) {
+        account.tables.get_mut("timers").unwrap()[0].insert("fired_at".to_owned(), number(now() - 3 * DAY));
+    }
+    let (applied, due) =
+        (Some("search has applied the event of the fired timer again"), Some("the timer again, due at"));
+    let cases: [(Change, Option<&str>); 11] = [
+        (|account| replace_timer(account, -3600), due),
+        (|account| replace_timer(account, 50), due),
+        (|account| replace_timer(account, 600), None),
+        (|_| {}, applied),
+        (|account| account.apply("shop-search", "event-again", now()), None),
+        (|account| account.put("timers", item([("pk", text("#claim#event-again")), ("sk", text("claim"))])), None),
+        (|account| account.links[0].filter = Some(r#"{"type": ["OrderPlaced"]}"#.to_owned()), None),
+        (|account| drop(account.handlers.insert("shop-search".to_owned(), vec!["OrderPlaced"])), None),
+        (|account| account.denied.push("ListSubscriptions".to_owned()), applied),
+        (fire_earlier, None),
+        (
+            |account| {
+                fire_earlier(account);
+                account.set("shop-search", "RETRY_HOURS", "96");
+            },
+            applied,
+        ),
+    ];
+    for (number, (change, wait)) in cases.into_iter().enumerate() {
+        let mut account = order_with_a_fired_timer();
+        change(&mut account);
+        let (before, aws) = (account.tables.clone(), account.serve().await);
+        if let Some(wait) = wait {
+            let (status, told) = aws.tell("erase Order#o-1 --yes");
+            let words = Vec::from_iter(told.split_whitespace()).join(" ");
+            assert!(status != 0 && words.contains(&format!("Wait until {wait}")), "case {number}: {told}");
+            assert!(aws.account().tables == before, "case {number} has changed a table");
+            let cancel = told.lines().find(|line| line.trim().starts_with("oncebox timers cancel")).unwrap();
+            assert!(aws.paste(cancel, "--yes").status.success(), "case {number}: {cancel}");
+        }
+        let (status, told) = aws.tell("erase Order#o-1 --yes");
+        assert_eq!(status, 0, "case {number}: {told}");
+        assert!(aws.account().tables["timers"].iter().all(|row| row["sk"] == text("claim")), "case {number}");
     }
 }

@@ -63,7 +63,11 @@ async fn an_operator_cancels_a_fired_timer_until_its_event_is_claimed() {
     assert!(tool.text(&["trace", "dropped"]).contains("its timer was cancelled or moved"));
     assert_eq!(stack.items("accounts").await[0]["balance_cents"], number(10_100));
 
-    tool.run(&["erase", "Order#order-erased", "--yes"]);
+    // No consumer has applied the event, so the erasure needs the cancel that it prints.
+    let refused = String::from_utf8(tool.run(&["erase", "Order#order-erased", "--yes"]).stderr).unwrap();
+    let cancel = refused.lines().find(|line| line.trim().starts_with("oncebox timers cancel")).unwrap();
+    assert!(tool.paste(cancel, "--yes").status.success(), "{refused}");
+    assert!(tool.run(&["erase", "Order#order-erased", "--yes"]).status.success());
     let rows = stack.items("timers").await;
     assert_eq!(Vec::from_iter(rows.iter().map(|row| &row["pk"])), [&text("#claim#claimed")]);
     let (status, report) = tool.json(&["reconcile", "--until", "2100-01-01"]);

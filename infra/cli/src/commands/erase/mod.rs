@@ -6,6 +6,7 @@
 
 mod cut;
 mod outbox;
+mod pending_work;
 mod quarantine;
 
 use std::collections::BTreeSet;
@@ -188,6 +189,11 @@ impl Eraser<'_> {
             let names: Vec<String> = plan.kinds.iter().map(|kind| format!("{kind}#{}", entity.id)).collect();
             return Err(Failure::Usage(text!("several entities have this id; type one of {}", names.join(", "))));
         }
+        let timers = plan.writes.iter().filter_map(|(_, write)| match write {
+            Write::Timer(waiting) => Some(&**waiting),
+            Write::Row(_) | Write::Message(_) => None,
+        });
+        self.refuse_pending_work(timers).await?;
         Ok(plan)
     }
 

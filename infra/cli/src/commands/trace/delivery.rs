@@ -249,7 +249,7 @@ impl Delivery<'_> {
         let Lead { event_type, aggregate_type, .. } = self.lead;
         let subscriptions = &self.connections.own_subscriptions;
         let is_reached = subscriptions.reaches_with_type(self.consumer, &destinations, event_type, aggregate_type);
-        if is_reached == Some(false) || self.ignores_type().await {
+        if is_reached == Some(false) || handled_types::ignores(self.aws, self.consumer, event_type).await {
             return None;
         }
 
@@ -259,17 +259,6 @@ impl Delivery<'_> {
             None => no_record("it may not receive this event; its type is not enough to tell"),
             Some(_) => self.in_queue(&self.lacks_row(), Vec::new()).await,
         })
-    }
-
-    /// Returns whether the consumer says that it acknowledges events of this type without a handler.
-    async fn ignores_type(&self) -> bool {
-        let event_type = &self.lead.event_type;
-        if event_type.is_empty() || self.consumer.is_other_language {
-            return false;
-        }
-        // A consumer that cannot be asked is listed.
-        let Ok(Some(handlers)) = handled_types::list(self.aws, None, self.consumer).await else { return false };
-        !handlers.types.contains(event_type) && (handlers.ignored.contains(event_type) || !handlers.retries_others)
     }
 
     /// Says that the inbox has no row. The subscriptions say nothing about an event that was sent straight to another queue.

@@ -7,7 +7,7 @@ use aws_sdk_lambda::types::{FunctionConfiguration, SystemLogLevel};
 use jiff::Timestamp;
 use oncebox::config::Reader;
 use oncebox::inbox::Retention;
-use oncebox::operations::StoredEvent;
+use oncebox::operations::{DEFAULT_RETRY_HOURS, StoredEvent};
 use oncebox::outbox::{Destination, Format, Routes};
 
 use super::mapping::Mapping;
@@ -154,6 +154,12 @@ impl Function {
         let at = event.occurred_at.map_or(event.created_at, |at| at.as_millisecond().min(event.created_at));
         self.setting(Setting::InboxTable).is_some()
             && at < now.as_millisecond() - i64::from(self.retention().inbox) * DAY_MILLIS
+    }
+
+    /// Returns for how long it retries an event.
+    pub(crate) fn retry_window(&self) -> Duration {
+        let hours = self.setting(Setting::RetryHours).and_then(|hours| hours.parse::<u32>().ok());
+        Duration::from_hours(hours.map_or(DEFAULT_RETRY_HOURS.into(), u64::from))
     }
 
     /// Returns the retention settings as the function reads them.
