@@ -43,10 +43,11 @@ PARAMETERS = {
     "DeletionProtection": "false",
 }
 # The second stage of probes.yaml has the settings of the starter, which the probes of the first one cannot use.
-AS_STARTER = {"Timers": "false", "KeepDays": "7"}
+AS_STARTER = {"Timers": "false", "KeepDays": "7", "MaximumConcurrency": "20"}
 # AWS creates the key aws/dynamodb for an account's first encrypted table, and DynamoDB may not find it at once.
 MISSING_KEY = re.compile("KMS validation error.*NotFoundException")
 KEY_RETRIES, KEY_PAUSE_SECONDS = 2, 60
+QUEUES = ("audit", "probes-escapes", "probes-dead-letters", "probes-denies-all")  # which no stack has
 NOTICE = """
 The demo runs in account {account}, Region {region}, as {caller}. It creates:
 
@@ -54,8 +55,10 @@ The demo runs in account {account}, Region {region}, as {caller}. It creates:
   stack {stack}-filters    the same with the settings of the starter, to try updates and their rollback
   stack {stack}            the functions, tables, queues, topic and alarms of infra/template.yaml
   stack {stack}-providers  a payment and a mail provider, which everybody who knows their address can call
-  a bucket for each stack, and the queues {stack}-audit and {stack}-probes-escapes
+  a bucket for each stack, and these queues:
+{queues}
 
+This account's limit of concurrent Lambda executions is {concurrency}. The demo shares it with your other functions.
 At the end it deletes them. AWS itself keeps metrics and backups of the deleted tables for a time, without a charge. With 200 orders, expect
 up to two hours and less than 0.50 USD, estimated from list prices. If this process is killed, delete the stacks, the buckets and the queues yourself.
 It writes its results to {report}, and sends them nowhere.
@@ -96,7 +99,9 @@ def running(binaries: Path | None, parameters: dict[str, str], variables: list[t
     region, stack = aws["sts"].meta.region_name, f"oncebox-demo-{uuid.uuid4().hex[:8]}"
     report.hide(*identity["Arn"].split("/")[1:])
     report.fact("Ran on", "an emulator" if os.environ.get("AWS_ENDPOINT_URL") else f"AWS, {region}")
-    print(NOTICE.format(account=identity["Account"], region=region, caller=identity["Arn"], stack=stack, report=report.file), flush=True)
+    facts = {"queues": "\n".join(f"    {stack}-{name}" for name in QUEUES), "concurrency": concurrency(aws), "report": report.file}
+    report.fact("Concurrent executions", facts["concurrency"])
+    print(NOTICE.format(account=identity["Account"], region=region, caller=identity["Arn"], stack=stack, **facts), flush=True)
     for warning in warnings:
         print(warning, flush=True)
     if not is_confirmed():
@@ -170,6 +175,14 @@ def signed_in() -> tuple[Clients, dict[str, str]]:
         raise RuntimeError("there are no credentials; run `aws login` or `aws sso login`, and name its profile in AWS_PROFILE") from error
     except account_session.REFUSALS as error:
         raise RuntimeError(account_session.remedy(error)) from error
+
+
+def concurrency(aws: Clients) -> str:
+    """Returns the account's limit of concurrent executions, which is only 10 in a new account."""
+    try:
+        return str(aws["lambda"].get_account_settings()["AccountLimit"]["ConcurrentExecutions"])
+    except (BotoCoreError, ClientError, KeyError):
+        return "unknown"
 
 
 def is_confirmed() -> bool:
@@ -265,7 +278,7 @@ def deletions(stacks: list[str], prefix: str, region: str) -> Iterator[str]:
         yield f"{cli} cloudformation delete-stack --stack-name {stack}"
         yield f"{cli} cloudformation wait stack-delete-complete --stack-name {stack}"
         yield f"{cli} s3 rb s3://{stack} --force"
-    for name in ("audit", "probes-escapes"):
+    for name in QUEUES:
         queue = f"{cli} sqs get-queue-url --queue-name {prefix}-{name} --output text"
         yield f'url=$({queue}) && {cli} sqs delete-queue --queue-url "$url"'
     logs = f"{cli} logs describe-log-groups --log-group-name-prefix /aws/lambda/{prefix}- --query 'logGroups[].logGroupName' --output text"

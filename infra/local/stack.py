@@ -68,7 +68,7 @@ def _temporary(path: Path, parameters: dict[str, str], variables: list[tuple[str
         each["DeletionPolicy"] = "Delete"  # the stack is temporary
     for _, each in template.resources("AWS::Serverless::Function", "AWS::Lambda::EventSourceMapping"):
         for mapping in (each, *each["Properties"].get("Events", {}).values()):
-            if "ScalingConfig" in mapping.get("Properties", {}):
+            if "ScalingConfig" in mapping.get("Properties", {}) and "MaximumConcurrency" not in template.body.get("Parameters", ()):
                 mapping["Properties"]["ScalingConfig"] = {"MaximumConcurrency": CONCURRENCY}
     for variable in variables:
         template.set_variable(*variable)

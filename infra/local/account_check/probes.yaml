@@ -7,6 +7,7 @@ Parameters:
   Architecture: { Type: String, Default: arm64, AllowedValues: [arm64, x86_64] }
   Timers: { Type: String, Default: 'true' }
   KeepDays: { Type: Number, Default: 0 }
+  MaximumConcurrency: { Type: Number, Default: 2 }
   # The updates of probes_of_updates.py change these.
   EventTypes: { Type: String, Default: Probed }
   FilterPolicy: { Type: String, Default: '' }
@@ -187,6 +188,7 @@ Resources:
         FilterPolicyScope: !Ref FilterPolicyScope
         Emits: Probe
         VisibilityTimeout: 60
+        MaximumConcurrency: !Ref MaximumConcurrency
         Function: !Ref ProbeFunction
         Role: !Ref ProbeFunctionRole
         Shared: !GetAtt Outbox.Outputs.Shared
@@ -200,6 +202,7 @@ Resources:
         Name: send-confirmations-and-reminders-to-customers
         EventTypes: NeverSent
         VisibilityTimeout: 60
+        MaximumConcurrency: !Ref MaximumConcurrency
         LogGroup: existing
         Function: !Ref ProbeFunction
         Role: !Ref ProbeFunctionRole

@@ -68,7 +68,35 @@ class Start(unittest.TestCase):
         probed, started = ({file.name for file in each.files()[1:]} for each in (Template.read(account.PROBES), starter))
         self.assertEqual(probed, started)
         outbox = starter.body["Resources"]["Outbox"]["Properties"]["Parameters"]
-        self.assertEqual({name: str(outbox[name]) for name in account.AS_STARTER}, account.AS_STARTER)
+        consumer = Template.read(ROOT / "templates" / "starter" / "oncebox" / "consumer.yaml")
+        settings = outbox | {"MaximumConcurrency": consumer.parameters["MaximumConcurrency"]["Default"]}
+        self.assertEqual({name: str(settings[name]) for name in account.AS_STARTER}, account.AS_STARTER)
+
+    def test_the_probes_keep_their_own_concurrency(self) -> None:
+        with mock.patch("stack.stacks.deploy") as upload:
+            account.deploy({}, "check", account.PROBES, ROOT, account.AS_STARTER, [])
+        _, _, template, _, arguments, _ = upload.call_args.args
+        mappings = template.nested["Probe"].resources("AWS::Lambda::EventSourceMapping")
+        limits = [each["Properties"].get("ScalingConfig") for _, each in mappings]
+        passed = template.body["Resources"]["Probe"]["Properties"]["Parameters"]["MaximumConcurrency"]
+        self.assertEqual(limits, [{"MaximumConcurrency": {"Ref": "MaximumConcurrency"}}] * 2)
+        self.assertEqual((passed, arguments["MaximumConcurrency"]), ({"Ref": "MaximumConcurrency"}, "20"))
+
+    def test_the_question_follows_every_queue_and_the_concurrency_of_the_account(self) -> None:
+        aws = {"sts": mock.Mock(), "lambda": mock.Mock(), "sqs": mock.MagicMock()}
+        aws["lambda"].get_account_settings.return_value = {"AccountLimit": {"ConcurrentExecutions": 10}}
+        self.enterContext(mock.patch("account.signed_in", return_value=(aws, {"Account": "", "Arn": ""})))
+        self.enterContext(mock.patch("builtins.input", return_value="n"))
+        self.assertRaises(account.Declined, self.start)
+        self.assertIn("concurrent Lambda executions is 10.", self.printed.getvalue())
+
+        aws["sqs"].get_queue_attributes.return_value = {"Attributes": {"QueueArn": "arn"}}
+        next(account.DeadLetters(aws, mock.Mock(stack="-probes"), 0).results())
+        created = [call.kwargs["QueueName"] for call in aws["sqs"].create_queue.call_args_list]
+        self.assertEqual(len(created), 2)
+        for name in created:
+            self.assertIn(f"{name}\n", self.printed.getvalue())
+            self.assertIn(f"--queue-name demo{name} ", "\n".join(account.deletions([], "demo", REGION)))
 
     def test_the_uploaded_templates_let_each_stack_delete_its_tables(self):
         """The emulator deletes a protected table with its stack, and AWS does not."""
