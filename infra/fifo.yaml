@@ -161,7 +161,7 @@ Resources:
             DestinationConfig: { OnFailure: { Type: SQS, Destination: !GetAtt OutboxRelayDlq.Arn } }
   OutboxRelayDlq: { Type: AWS::SQS::Queue, Properties: { MessageRetentionPeriod: 1209600 } }
 
-  # Publishes the rows that the stream has forgotten, after an outage of more than 24 hours.
+  # Publishes the rows that the relay has not received within 23 hours, before the stream forgets them.
   OutboxSweeperFunction:
     Type: AWS::Serverless::Function
     DependsOn: OrderProjectionSubscription
