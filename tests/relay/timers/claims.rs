@@ -392,7 +392,7 @@ async fn a_claimed_tick_leaves_a_newer_timer_alone_and_logs_that() {
         assert_eq!(world.deliver(&world.consumer("a", renew), &body).await, Verdict::Applied);
         let note = world.row().map(|row| serde_json::from_str::<HoldEnded>(event_of(&row).data.get()).unwrap().note);
         assert_eq!((world.count(), note.as_deref()), (2, expected));
-        assert_eq!(logs.text().contains("schedule of its own timer was left out"), is_set_again);
+        assert_eq!(logs.text().contains("change of its own timer was left out"), is_set_again);
     }
 }
 
