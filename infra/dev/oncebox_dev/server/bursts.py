@@ -101,7 +101,7 @@ def install() -> None:
 async def _in_turn(run: Original, *arguments: Any, **options: Any) -> Any:
     if options.get("thread_name") not in HTTP_THREADS:
         return await run(*arguments, **options)
-    _execute, function, _event = arguments
+    _execute, function, *_ = arguments
     line = _lines[function["config"]["FunctionArn"]]
     await line.enter()
     try:

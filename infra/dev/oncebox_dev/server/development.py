@@ -64,8 +64,8 @@ def _batch(original: Original, mapping: Json, function: Json, event: Json, messa
             message[ENDED] = handle
 
 
-def _invocation(original: Original, function: Json, event: Any) -> Json:
-    result: Json = original(function, event)
+def _invocation(original: Original, function: Json, event: Any, request_id: str | None = None) -> Json:
+    result: Json = original(function, event, request_id)
     if (batch := getattr(_polling, "batch", None)) and not result.get("error") and not _is_foreign(function, CONSUMER_TABLES):
         url, messages = batch
         _undelete(url, messages, _failures(result))

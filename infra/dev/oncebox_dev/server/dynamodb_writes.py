@@ -8,9 +8,7 @@ import base64
 import decimal
 import functools
 import json
-import re
 from collections.abc import Iterator
-from contextvars import ContextVar
 from typing import Any
 
 from ministack.services import dynamodb
@@ -24,21 +22,17 @@ COMMA = ("COMMA", ",")
 INVALID = "One or more parameter values were invalid"
 INVALID_UPDATE = "Invalid UpdateExpression"
 EXACT_SUMS = decimal.Context(prec=300)  # enough for 1E+125 plus 38 digits below 1E-130
-CREATES = re.compile(r"(?i)(?<![\w#:.])(SET|ADD)\b")  # an update without these clauses only removes
-
-_keys: ContextVar[list[Json]] = ContextVar("keys")  # those of the current request
 
 
 def install() -> None:
     wrap(dynamodb, "_transact_write_items", _transaction)
-    wrap(dynamodb, "_update_item", _single_update)
     wrap(dynamodb, "_transact_write_action_error", _transacted_request)
     wrap(dynamodb, "_single_write_request_error", _single_request)
     wrap(dynamodb, "_transact_cancel_response", _cancellation)
     wrap(dynamodb, "_index_key_type_reason", _index_keys)
     wrap(dynamodb, "_apply_update_expression", _update)
     wrap(dynamodb, "_eval_set_value", _operands)
-    _remove_without_creating()
+    dynamodb._DDB_NUM = EXACT_SUMS  # MiniStack would round a sum that DynamoDB refuses
 
 
 def table_of(action: Json) -> Json | None:
@@ -57,22 +51,11 @@ def _rejection(message: str) -> Any:
 def _transaction(original: Original, request: Json) -> Any:
     """Cancels a transaction with an invalid key. MiniStack would store all items with a misnamed key as one item."""
     actions = [dynamodb._extract_transact_op(each) for each in request.get("TransactItems") or []]
-    _keys.set([action.get("Key") or {} for _, action in actions if action])
     reasons = {position: reason for position, (_, action) in enumerate(actions) if action and (reason := _key_problem(action))}
     if not reasons:
         return original(request)
     rejections = (dynamodb._transact_write_action_error(kind, action) for kind, action in actions)
     return next(filter(None, rejections), None) or dynamodb._transact_validation_cancel_response(len(actions), reasons)
-
-
-def _single_update(original: Original, request: Json) -> Any:
-    _keys.set([request.get("Key") or {}])
-    return original(request)
-
-
-def _is_missing(item: Json) -> bool:
-    """MiniStack updates a deep copy of a stored item. In place of a missing item, it updates the very values of the request's key."""
-    return any(item.get(name) is value for key in _keys.get([]) for name, value in key.items())
 
 
 def _key_problem(action: Json) -> str | None:
@@ -154,21 +137,14 @@ def _index_keys(original: Original, table: Json, item: Json) -> Any:
     return None
 
 
-def _update(original: Original, item: Json, expression: str, *arguments: Any) -> tuple[Json, set[Path]]:
-    """Checks the paths and the numbers that an update writes. MiniStack would round a sum to 28 digits."""
-    with decimal.localcontext(EXACT_SUMS):
-        updated, paths = original(item, expression, *arguments)
-    if _is_missing(item) and not CREATES.search(expression):
-        return updated, paths  # DynamoDB checks no path when it removes from a missing item
-
+def _update(original: Original, *arguments: Any, **options: Any) -> tuple[Json, set[Path]]:
+    """Checks the numbers that an update writes."""
+    updated, paths = original(*arguments, **options)
     for path in paths:
-        container = "L" if isinstance(path[-1], int) else "M"
-        if len(path) > 1 and container not in (dynamodb._get_at_path(item, path[:-1]) or {}):
-            raise ValueError("The document path provided in the update expression is invalid for update")
         if "N" in (value := dynamodb._get_at_path(updated, path) or {}):
             if problem := dynamodb._number_error(value["N"]):
                 raise ValueError(problem)
-            dynamodb._set_at_path(updated, path, {"N": dynamodb._ddb_canonicalize_number(value["N"])})
+            value["N"] = dynamodb._ddb_canonicalize_number(value["N"])
     return updated, paths
 
 
@@ -184,27 +160,3 @@ def _operands(original: Original, tokens: list[Token], *context: Any) -> Any:
             given = f"{INVALID_UPDATE}: Incorrect operand type for operator or function"
             raise ValueError(given if is_given else "An operand in the update expression has an incorrect data type")
     return original(tokens, *context)
-
-
-def _remove_without_creating() -> None:
-    """Creates no item for an update that only removes, as DynamoDB does. MiniStack would store the key."""
-    class OnlyRemoved(dict[str, Any]):
-        pass
-
-    apply, store, emit = dynamodb._apply_update_expression, dynamodb._set_item, dynamodb._emit_stream_event
-
-    def applied(item: Any, expression: str, *rest: Any, **options: Any) -> Any:
-        updated, names = apply(item, expression, *rest, **options)
-        return updated if CREATES.search(expression) else OnlyRemoved(updated), names
-
-    def stored(table: dict[str, Any], partition: Any, sort: Any, item: Any) -> None:
-        if not isinstance(item, OnlyRemoved):
-            store(table, partition, sort, item)
-        elif sort in table["items"].get(partition, {}):
-            store(table, partition, sort, dict(item))
-
-    def emitted(table: str, event: str, old: Any, new: Any, *rest: Any, **options: Any) -> None:
-        if old or not isinstance(new, OnlyRemoved):
-            emit(table, event, old, new, *rest, **options)
-
-    dynamodb._apply_update_expression, dynamodb._set_item, dynamodb._emit_stream_event = applied, stored, emitted

@@ -38,7 +38,7 @@ def install() -> None:
         (iam_actions, "dynamodb_transaction_checks", _transaction_checks),
         (iam_actions, "dynamodb_resource_arns", _table_arns),
         (iam_actions, "extract_resource_arn", _resource),
-        (sqs, "queue_policy_allows", _delivery),
+        (sqs, "queue_policy_decision", _delivery),
         (lambda_svc, "_iter_all_esms", _readable_mappings),
     ]
     for module, name, wrapper in wrappers:
@@ -149,11 +149,11 @@ def _patterns_of(service: str, patterns: tuple[str, ...]) -> list[str]:
     return [each for each in patterns if each.lower().startswith(f"{service}:") or {"*", "?"} & set(each.partition(":")[0])]
 
 
-def _delivery(original: Original, queue: str, service: str, *source: str) -> bool:
+def _delivery(original: Original, queue: str, service: str, *source: str) -> str:
     """A topic drops a message without a word if the queue's policy does not allow it."""
-    is_allowed: bool = original(queue, service, *source)
-    _record(service, "sqs:SendMessage", queue, None if is_allowed else "allow it in the policy of the queue")
-    return is_allowed
+    decision: str = original(queue, service, *source)
+    _record(service, "sqs:SendMessage", queue, None if decision == "Allow" else "allow it in the policy of the queue")
+    return decision
 
 
 def _readable_mappings(original: Original) -> Iterator[tuple[str, str, Json]]:

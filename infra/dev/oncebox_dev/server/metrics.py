@@ -15,9 +15,9 @@ def install() -> None:
     execute, count = lambda_svc._execute_function, lambda_svc._emit_lambda_metrics
     describe = cloudwatch._describe_alarms_for_metric
 
-    def measured(function: dict[str, Any], event: Any) -> Any:
+    def measured(function: dict[str, Any], event: Any, request_id: str | None = None) -> Any:
         start = time.monotonic()
-        result = execute(function, event)
+        result = execute(function, event, request_id)
         name = function.get("config", function)["FunctionName"]
         count(name, (time.monotonic() - start) * 1000, bool(result.get("error")), bool(result.get("throttle")))
         for line in (each for each in (result.get("log") or "").splitlines() if '"_aws"' in each):
