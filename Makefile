@@ -13,7 +13,7 @@ FEATURES := --features fault-injection,emulator
 # Tests get no setting of AWS or of a proxy from the caller, so their target must install what they need.
 TESTS := --workspace $(FEATURES) --config tests/isolated.toml
 VENV := python3 infra/local/bootstrap.py
-NEXTEST_VERSION := 0.9.143
+NEXTEST_VERSION := 0.9.155
 BUILD := cargo build --workspace --all-targets $(FEATURES)
 # Cargo's list of what it has built, for the checks that call the compiler themselves.
 BUILT := target/compat/built.json

@@ -8,7 +8,7 @@ Resources:
   ProviderFunction:
     Type: AWS::Serverless::Function
     Properties:
-      Runtime: python3.13
+      Runtime: python3.15
       Handler: index.handler
       MemorySize: 512
       Timeout: 10

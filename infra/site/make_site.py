@@ -18,7 +18,7 @@ from bootstrap import LOCAL, locked  # noqa: E402
 from build import ROOT, Package, today  # noqa: E402
 from staging import Repository, add_error_index  # noqa: E402
 
-MDBOOK_VERSION = "0.5.2"
+MDBOOK_VERSION = "0.5.2"  # the newest build of conda-forge
 BOOK = ROOT / "target" / "book"
 SITE = ROOT / "target" / "site"
 API = SITE / "api"

@@ -24,7 +24,7 @@ Resources:
   ProbeFunction:
     Type: AWS::Serverless::Function
     Properties:
-      Runtime: python3.13
+      Runtime: python3.15
       Handler: index.handler
       MemorySize: 512
       Timeout: 10
@@ -159,7 +159,7 @@ Resources:
   TargetFunction:
     Type: AWS::Serverless::Function
     Properties:
-      Runtime: python3.13
+      Runtime: python3.15
       Handler: index.handler
       # As in the starter. Without Timers, the first output is empty.
       Environment: { Variables: { TIMERS_TABLE: !GetAtt Outbox.Outputs.TimersTable, ROUTES: !GetAtt Outbox.Outputs.Routes } }

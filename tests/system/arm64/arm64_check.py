@@ -37,7 +37,7 @@ from oncebox_dev.template import Template  # noqa: E402
 T = TypeVar("T")
 STARTER, FOLDER = bootstrap.ROOT / "templates" / "starter", bootstrap.ROOT / "target" / "arm64"
 TARGET = "aarch64-unknown-linux-gnu"
-RUST = ("rust=1.94.0", f"rust-std-{TARGET}=1.94.0")  # if rustup cannot add the target
+RUST = ("rust=1.94.0", f"rust-std-{TARGET}=1.94.0")  # if rustup cannot add the target; conda-forge has no newer one for it
 QEMU = ("qemu-execve-aarch64=10.2.2", f"sysroot_linux-aarch64=2.{IMAGE_GLIBC}")
 ORDER: Json = {"order_id": "o-1", "account_id": "a-1", "amount_cents": 450}
 TIMEOUT_SECONDS, PATIENCE_SECONDS = 30, 300  # of a function, which QEMU slows down, and of each wait

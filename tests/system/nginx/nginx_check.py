@@ -22,7 +22,7 @@ from urllib.parse import parse_qsl
 from bootstrap import TARGET
 from tools import conda
 
-NGINX = "nginx=1.30.0"
+NGINX = "nginx=1.31.1"
 HOST = "127.0.0.1"
 VALUES = ("ann+shop@example.com", "AT&T", "faq?", "ORDER#7", "a/b", "a\\b", "50% off", "%2e%2e", "...", "a=b;c", " Zoë 東京 ", "a\nb")
 INVALID_SEGMENTS = ("", ".", "..", "../users/7")
