@@ -40,6 +40,8 @@ class Template:
             raise RuntimeError(f"the template {path} cannot be read: {error}") from error
         if not isinstance(body, dict) or not isinstance(body.get("Resources"), dict):
             raise RuntimeError(f"{path} has no Resources, so it is not a template")
+        if body.get("Parameters", {}) is None:
+            raise RuntimeError(f"{path} has an empty Parameters; remove any section without entries")
         nested = {}
         for name, resource in body["Resources"].items():
             if str(name).startswith(GENERATORS):
