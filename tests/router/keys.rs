@@ -203,9 +203,10 @@ fn a_webhook_that_cannot_be_stored_triggers_the_alarm_and_blocks_no_other() {
         (post(json!({"events": 150, "has_header": true})).key("k"), 422, 0),
     ] {
         let (log, _guard) = Capture::start("warn");
-        let api = given().strict().producer_function(|env| env.router("webhook", Router::new().fallback(bulk)));
+        let api = given().producer_function(|env| env.router("webhook", Router::new().fallback(bulk)));
         let api = api.when_requested(request.clone()).then_status(status);
-        api.when_requested(post(json!({"events": 1}))).then_status(200);
+        let api = api.when_requested(post(json!({"events": 1}))).then_status(200);
+        assert_eq!(api.kit().mistakes(), ["not-storable"].repeat(alarms));
         let log = log.text();
         let counted = log.lines().filter(|line| line.contains(r#""Mistakes":1"#) && line.contains("not-storable"));
         assert_eq!((counted.count(), log.matches("webhook.md#limits").count()), (alarms, alarms), "{log}");

@@ -15,9 +15,7 @@ use futures::future;
 use jiff::Timestamp;
 use oncebox::dynamodb::Database;
 
-/// A report leaves out the middle of a longer history.
-const FIRST_LINES: usize = 150;
-const LAST_LINES: usize = 30;
+use crate::story::{Retry, Story};
 
 tokio::task_local! {
     static CURRENT: Rc<Invocation>;
@@ -40,11 +38,12 @@ pub(crate) struct History {
     start: Timestamp,
     crash: Option<Crash>,
     requests: Cell<usize>,
-    lines: RefCell<Vec<String>>,
+    story: RefCell<Story>,
 }
 
 struct Invocation {
     name: String,
+    retry: Option<Retry>,
     history: Rc<History>,
     gate: Option<Rc<Gate>>,
     has_crashed: Cell<bool>,
@@ -85,12 +84,21 @@ impl Gate {
 
 impl History {
     pub(crate) fn new(database: Database, crash: Option<Crash>) -> Self {
-        Self { start: database.now(), database, crash, requests: Cell::new(0), lines: RefCell::default() }
+        Self { start: database.now(), database, crash, requests: Cell::new(0), story: RefCell::default() }
     }
 
     pub(crate) fn add(&self, line: impl Display) {
+        self.add_to(None, line);
+    }
+
+    /// Adds a line of a delivery, which can be a retry.
+    pub(crate) fn add_to(&self, retry: Option<Retry>, line: impl Display) {
         let seconds = self.database.now().duration_since(self.start).as_secs();
-        self.lines.borrow_mut().push(format!("{seconds:>6} s  {line}"));
+        self.story.borrow_mut().add(seconds, retry, line.to_string());
+    }
+
+    pub(crate) fn new_retry(&self) -> Retry {
+        self.story.borrow_mut().new_retry()
     }
 
     pub(crate) fn requests(&self) -> usize {
@@ -98,22 +106,12 @@ impl History {
     }
 
     pub(crate) fn report(&self) -> String {
-        let fold = |same: &[String]| match same {
-            [line, _, ..] => format!("{line} ({} times)", same.len()),
-            _ => same.concat(),
-        };
-        let mut lines: Vec<String> = self.lines.borrow().chunk_by(String::eq).map(fold).collect();
-        if lines.len() > FIRST_LINES + LAST_LINES {
-            let middle = FIRST_LINES..lines.len() - LAST_LINES;
-            let gap = format!("          … {} more lines …", middle.len());
-            lines.splice(middle, [gap]);
-        }
-        lines.join("\n")
+        self.story.borrow().to_string()
     }
 
     /// Runs `work` as an invocation of the function `name`, and returns `None` if it crashes.
     pub(crate) async fn invoke<T>(self: &Rc<Self>, name: &str, work: impl Future<Output = T>) -> Option<T> {
-        self.invoke_behind(None, name, work).await
+        self.invoke_behind(None, name, None, work).await
     }
 
     /// Runs an [invocation](Self::invoke) whose requests wait at `gate`.
@@ -121,10 +119,11 @@ impl History {
         self: &Rc<Self>,
         gate: Option<Rc<Gate>>,
         name: &str,
+        retry: Option<Retry>,
         work: impl Future<Output = T>,
     ) -> Option<T> {
         let (name, history) = (name.to_owned(), Rc::clone(self));
-        let invocation = Rc::new(Invocation { name, history, gate, has_crashed: Cell::new(false) });
+        let invocation = Rc::new(Invocation { name, retry, history, gate, has_crashed: Cell::new(false) });
         let mut work = pin!(CURRENT.scope(Rc::clone(&invocation), work));
         future::poll_fn(|context| match work.as_mut().poll(context) {
             _ if invocation.has_crashed.get() => Poll::Ready(None),
@@ -144,7 +143,7 @@ impl Invocation {
         self.history.requests.set(number);
         let crashes = self.history.crash == Some(Crash { request: number, is_after: false });
         if crashes {
-            self.history.add(format_args!("{} CRASHES before it sends: {request}", self.name));
+            self.history.add_to(self.retry, format_args!("{} CRASHES before it sends: {request}", self.name));
             self.has_crashed.set(true);
         }
         (!crashes).then_some(number)
@@ -152,9 +151,9 @@ impl Invocation {
 
     /// Records the result of a request, and returns whether the function receives it.
     fn finish(&self, number: usize, request: &str, result: &str) -> bool {
-        self.history.add(format_args!("    {}: {request}: {result}", self.name));
+        self.history.add_to(self.retry, format_args!("    {}: {request}: {result}", self.name));
         if self.history.crash == Some(Crash { request: number, is_after: true }) {
-            self.history.add(format_args!("{} CRASHES before it receives this response", self.name));
+            self.history.add_to(self.retry, format_args!("{} CRASHES before it receives this response", self.name));
             self.has_crashed.set(true);
         }
         !self.has_crashed.get()

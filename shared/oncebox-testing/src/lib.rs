@@ -50,7 +50,7 @@
 //! | To | Use |
 //! |---|---|
 //! | prepare tables, items and settings | [`Given`] |
-//! | send requests and events to a system, let time pass, and check its tables | [`Run`] |
+//! | send requests and events to a system, let time pass, deploy another version, and check its tables | [`Run`] |
 //! | choose the events that a consumer of a system receives | [`Subscription`] |
 //! | build a request for a router | [`HttpRequest`] |
 //! | build a message with its own id, age or body | [`SqsMessage`] |
@@ -67,11 +67,14 @@ mod invocation;
 mod items;
 mod kit;
 mod memory;
+mod names;
+mod providers;
 mod publisher;
 mod queue;
 mod scripted;
 mod sdk;
 mod sqs;
+mod story;
 mod system;
 mod time;
 mod transport;

@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,6 +11,7 @@ use serde_json::Value;
 use tokio::runtime::Handle;
 
 use crate::invocation;
+use crate::names::is_slip;
 use crate::time::PausedClock;
 
 /// The statuses below 500 after which a provider expects the same request again.
@@ -43,6 +44,8 @@ pub struct ScriptedTransport(Arc<Mutex<Script>>);
 struct Script {
     results: VecDeque<ProviderResult>,
     exchanges: Vec<Exchange>,
+    /// What the provider remembers of each idempotency key.
+    keys: HashMap<Vec<u8>, Remembered>,
     after_script: Option<Responder>,
     /// The header of the idempotency key, if the provider honours one.
     key_header: Option<HeaderName>,
@@ -57,7 +60,12 @@ struct Script {
 #[derive(Debug)]
 struct Exchange {
     request: reqwest::Request,
-    /// The final response to a request with a key, also if it was lost.
+    is_carried_out: bool,
+}
+
+#[derive(Debug, Default)]
+struct Remembered {
+    /// The first final response, also if it was lost.
     answer: Option<Response>,
     is_carried_out: bool,
 }
@@ -176,7 +184,7 @@ impl ScriptedTransport {
     #[track_caller]
     pub fn idempotent(&self, key_header: &str) -> &Self {
         let name = key_header.parse().expect("pass the name of a header, such as \"Idempotency-Key\"");
-        self.lock().key_header = Some(name);
+        self.lock().honour_keys(name);
         self
     }
 
@@ -209,8 +217,9 @@ impl ScriptedTransport {
         };
         let script = self.lock();
         // If `always` has lost a response, only a repeat shows what the answer was.
-        let is_rejection = |repeat: &Exchange| repeat.answer.as_ref().is_some_and(|answer| !answer.is_success());
-        let counts = |first: &&Exchange| first.is_carried_out && !script.with_key_of(&first.request).any(is_rejection);
+        let is_rejected =
+            |request: &reqwest::Request| script.answer_to(request).is_some_and(|answer| !answer.is_success());
+        let counts = |first: &&Exchange| first.is_carried_out && !is_rejected(&first.request);
         script.exchanges.iter().filter(counts).map(describe).collect()
     }
 
@@ -226,6 +235,25 @@ impl ScriptedTransport {
         self.lock().results.len()
     }
 
+    pub(crate) fn with_clock(clock: PausedClock) -> Self {
+        Self(Arc::new(Script { clock: Some(clock), ..Script::default() }.into()))
+    }
+
+    pub(crate) fn has_requests(&self) -> bool {
+        !self.lock().exchanges.is_empty()
+    }
+
+    /// Describes a header of keys that the requests have only in another spelling. A call can also have no key on purpose.
+    pub(crate) fn mistyped_header(&self) -> Option<String> {
+        let script = self.lock();
+        let wanted = script.key_header.as_ref().filter(|_| script.keys.is_empty())?.as_str();
+        let headers = script.exchanges.iter().flat_map(|exchange| exchange.request.headers().keys());
+        let headers = Vec::from_iter(BTreeSet::from_iter(headers.map(HeaderName::as_str)));
+        let is_mistyped = !headers.contains(&wanted) && headers.iter().any(|header| is_slip(wanted, header));
+        is_mistyped
+            .then(|| format!("expects its keys in the header {wanted:?}, but its requests have only {headers:?}"))
+    }
+
     /// An empty response would look like an empty table, or like a write that has succeeded.
     pub(crate) fn without_dynamodb(self) -> Self {
         self.lock().refuses_dynamodb = true;
@@ -235,7 +263,7 @@ impl ScriptedTransport {
     fn receive(&self, request: reqwest::Request) -> ProviderResult {
         let known = self.lock().outage_or_repeat(&request);
         if let Some(result) = known {
-            self.lock().exchanges.push(Exchange { request, answer: None, is_carried_out: false });
+            self.lock().exchanges.push(Exchange { request, is_carried_out: false });
             return result;
         }
 
@@ -255,10 +283,16 @@ impl ScriptedTransport {
         let answer = outcome.final_response().cloned();
         let succeeds = outcome.is_unanswered() || answer.as_ref().is_some_and(Response::is_success);
         let mut script = self.lock();
-        // If `always` has lost a response, the key is carried out but has no answer yet.
-        let is_carried_out = succeeds && !script.with_key_of(&request).any(|earlier| earlier.is_carried_out);
-        let answer = answer.filter(|_| script.key_of(&request).is_some());
-        script.exchanges.push(Exchange { request, answer, is_carried_out });
+        let is_carried_out = match script.key_of(&request) {
+            Some(key) => {
+                let remembered = script.keys.entry(key.to_vec()).or_default();
+                remembered.answer = answer;
+                // If `always` has lost a response, the key is carried out but had no answer.
+                succeeds && !std::mem::replace(&mut remembered.is_carried_out, true)
+            }
+            None => succeeds,
+        };
+        script.exchanges.push(Exchange { request, is_carried_out });
         result
     }
 
@@ -283,7 +317,7 @@ impl Script {
         if self.outage.zip(self.clock.as_ref()).is_some_and(|(end, clock)| !end.remaining(clock.now()).is_zero()) {
             return Some(ProviderResult::NotSent);
         }
-        let first = self.with_key_of(request).find_map(|earlier| earlier.answer.clone())?;
+        let first = self.answer_to(request)?.clone();
         Some(self.results.pop_front_if(|next| next.final_response().is_none()).unwrap_or(first.into()))
     }
 
@@ -297,11 +331,19 @@ impl Script {
         Some(request.headers().get(self.key_header.as_ref()?)?.as_bytes())
     }
 
-    /// Returns the earlier requests that have the idempotency key of this one.
-    fn with_key_of<'a>(&'a self, request: &'a reqwest::Request) -> impl Iterator<Item = &'a Exchange> {
-        let with_key =
-            move |key| self.exchanges.iter().filter(move |earlier| self.key_of(&earlier.request) == Some(key));
-        self.key_of(request).into_iter().flat_map(with_key)
+    /// Returns the final response to an earlier request with the key of this one.
+    fn answer_to(&self, request: &reqwest::Request) -> Option<&Response> {
+        self.keys.get(self.key_of(request)?)?.answer.as_ref()
+    }
+
+    /// Sets the header of the keys. A key that has been carried out already is not carried out again.
+    fn honour_keys(&mut self, header: HeaderName) {
+        for Exchange { request, .. } in self.exchanges.iter().filter(|exchange| exchange.is_carried_out) {
+            if let Some(key) = request.headers().get(&header) {
+                self.keys.entry(key.as_bytes().to_vec()).or_default().is_carried_out = true;
+            }
+        }
+        self.key_header = Some(header);
     }
 }
 
@@ -327,51 +369,4 @@ impl Transport for ScriptedTransport {
 fn is_about_items(request: &reqwest::Request) -> bool {
     let target = request.headers().get("x-amz-target").and_then(|target| target.to_str().ok()).unwrap_or_default();
     target.starts_with("DynamoDB_") && ["Item", "Query", "Scan", "Execute"].iter().any(|word| target.contains(word))
-}
-
-/// The providers of a test by their names. As a transport, it sends each request to the provider whose URL it begins with.
-#[derive(Debug, Clone)]
-pub(crate) struct Providers {
-    clock: PausedClock,
-    transports: Arc<Mutex<BTreeMap<String, ScriptedTransport>>>,
-    /// The name and the URL of each provider.
-    urls: Vec<(String, reqwest::Url)>,
-}
-
-impl Providers {
-    pub(crate) fn new(clock: PausedClock) -> Self {
-        Self { clock, transports: Arc::default(), urls: Vec::new() }
-    }
-
-    pub(crate) fn named(&self, name: &str) -> ScriptedTransport {
-        let mut transports = self.transports.lock().unwrap_or_else(PoisonError::into_inner);
-        let new =
-            || ScriptedTransport(Arc::new(Script { clock: Some(self.clock.clone()), ..Script::default() }.into()));
-        transports.entry(name.to_ascii_uppercase()).or_insert_with(new).clone()
-    }
-
-    /// Returns the same providers with the URLs of settings such as `MAIL_URL`.
-    pub(crate) fn with_urls(&self, settings: &BTreeMap<String, String>) -> Self {
-        let urls =
-            settings.iter().filter_map(|(name, url)| Some((name.strip_suffix("_URL")?.to_owned(), url.parse().ok()?)));
-        Self { urls: urls.collect(), ..self.clone() }
-    }
-}
-
-impl Transport for Providers {
-    fn send(&self, request: reqwest::Request, max_body: usize) -> BoxFuture<'_, Result<Response, TransportError>> {
-        let target = request.url();
-        let matching = self.urls.iter().filter(|(_, url)| {
-            url.origin() == target.origin() && target.path().starts_with(url.path().trim_end_matches('/'))
-        });
-        let provider = matching.max_by_key(|(_, url)| url.path().len()).map(|(name, _)| self.named(name));
-        Box::pin(async move {
-            match provider {
-                Some(provider) => provider.send(request, max_body).await,
-                None => Err(TransportError::NotSent(
-                    "no environment variable such as MAIL_URL has the URL of the request".into(),
-                )),
-            }
-        })
-    }
 }

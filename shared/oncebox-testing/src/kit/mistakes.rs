@@ -12,6 +12,8 @@ use oncebox::operations::MistakeLog;
 pub(crate) struct Mistakes {
     pub(crate) log: MistakeLog,
     pub(super) is_strict: bool,
+    /// Whether this is a run of a system, which fails its test itself, with its history.
+    pub(super) is_of_system: bool,
     /// The names that the test has asked for, and whose stops it therefore expects.
     expected: Mutex<Vec<&'static str>>,
     /// What all runs of the test have printed.
@@ -21,7 +23,7 @@ pub(crate) struct Mistakes {
 impl Mistakes {
     pub(super) fn for_another_run(&self) -> Self {
         let (log, expected) = Default::default();
-        Self { log, is_strict: self.is_strict, expected, printed: Arc::clone(&self.printed) }
+        Self { log, is_strict: self.is_strict, is_of_system: true, expected, printed: Arc::clone(&self.printed) }
     }
 
     /// Applies `ALLOW_MISTAKES`, also to code that is wired without an `Env`.
@@ -53,9 +55,13 @@ impl Mistakes {
     }
 
     fn describe(&self) -> String {
-        let lines: Vec<String> = self.lines().collect();
-        let calls: Vec<_> = self.log.names().iter().map(|name| format!("env.allow_mistake({name:?})")).collect();
-        format!("{}\nIf the code is right, call {} in its wiring function.", lines.join("\n"), calls.join(" and "))
+        let mut lines: Vec<String> = self.lines().collect();
+        let allowable = self.log.names().into_iter().filter(|name| MistakeLog::problem_of(name).is_none());
+        let calls = Vec::from_iter(allowable.map(|name| format!("env.allow_mistake({name:?})")));
+        if !calls.is_empty() {
+            lines.push(format!("If the code is right, call {} in its wiring function.", calls.join(" and ")));
+        }
+        lines.join("\n")
     }
 
     fn lines(&self) -> impl Iterator<Item = String> {
@@ -66,7 +72,7 @@ impl Mistakes {
 impl Drop for Mistakes {
     fn drop(&mut self) {
         // A test can also run its code through `Kit::outbox` or `Kit::database`, after the last check of the kit.
-        if let Some(failure) = self.failure().filter(|_| !thread::panicking()) {
+        if let Some(failure) = self.failure().filter(|_| !self.is_of_system && !thread::panicking()) {
             panic!("{failure}");
         }
         let mut printed = self.printed.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,8 +1,10 @@
+use std::collections::BTreeSet;
 use std::fmt::{Display, Write};
 use std::time::Duration;
 
 use oncebox::dynamodb::{Item, to_item};
 use oncebox::event::{Envelope, Event};
+use oncebox::operations::StoredEvent;
 use serde::Serialize;
 
 use super::given::Kit;
@@ -25,6 +27,8 @@ pub struct Scenario<T> {
     /// The records of the last delivery.
     pub(super) records: Vec<Record>,
     pub(super) messages: usize,
+    /// The events of fired timers that have not been delivered, the earliest first.
+    pub(super) fired: Vec<StoredEvent>,
     pub(super) before: Before,
 }
 
@@ -40,7 +44,8 @@ pub(super) struct Before {
 impl<T> Scenario<T> {
     pub(super) fn new(kit: Kit, subject: T) -> Self {
         let before = Before::now(&kit);
-        Self { kit, subject, timeout: Duration::from_secs(10), records: Vec::new(), messages: 0, before }
+        let (records, fired) = Default::default();
+        Self { kit, subject, timeout: Duration::from_secs(10), records, messages: 0, fired, before }
     }
 
     /// Returns the database and tables of this test.
@@ -79,9 +84,10 @@ impl<T> Scenario<T> {
         self
     }
 
-    /// Advances the clock, and fires the timers that are due then. [`then_emitted`](Self::then_emitted) finds their events.
-    pub fn wait(self, time: Duration) -> Self {
-        self.kit.wait(time);
+    /// Advances the clock, and fires the timers that are due then. [`then_emitted`](Self::then_emitted) finds their events, and
+    /// `when_timer_fires` delivers them.
+    pub fn wait(mut self, time: Duration) -> Self {
+        self.fired.extend(self.kit.wait(time));
         self
     }
 
@@ -109,7 +115,10 @@ impl<T> Scenario<T> {
         };
         if let Some(name) = first_difference(&item, &expected) {
             let (expected, found) = (expected.get(name), item.get(name));
-            self.fail(format_args!("expected {name} to be {expected:?} in {table}, but it is {found:?}"));
+            let names = Vec::from_iter(BTreeSet::from_iter(item.keys()));
+            self.fail(format_args!(
+                "expected {name} to be {expected:?} in {table}, but it is {found:?}; the item has {names:?}"
+            ));
         }
         self
     }
@@ -199,7 +208,8 @@ impl<T> Scenario<T> {
     /// Fails the test with a report of what happened.
     #[track_caller]
     pub(super) fn fail(&self, problem: impl Display) -> ! {
-        panic!("{problem}\n\n{}", self.report())
+        let mistyped = self.kit.mistyped_name().map_or_else(String::new, |mistyped| format!("\n{mistyped}"));
+        panic!("{problem}{mistyped}\n\n{}", self.report())
     }
 
     pub(super) fn report(&self) -> String {

@@ -14,7 +14,11 @@ impl Table {
     /// Returns the keys of the table or of one of its indexes.
     pub(super) fn schema_of(&self, index: Option<&str>) -> Result<&Schema, Rejection> {
         let Some(name) = index else { return Ok(&self.schema) };
-        let missing = || Rejection::invalid(format!("there is no index {name:?}; add it with Given::index"));
+        let missing = || {
+            let mut names = Vec::from_iter(self.indexes.keys());
+            names.sort();
+            Rejection::invalid(format!("there is no index {name:?}; add it with Given::index; the table has {names:?}"))
+        };
         self.indexes.get(name).map(|index| &index.schema).ok_or_else(missing)
     }
 

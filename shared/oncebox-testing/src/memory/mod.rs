@@ -117,6 +117,7 @@ impl MemoryStore {
     /// Panics if the table does not exist or the item is invalid.
     #[track_caller]
     pub fn put_item(&self, table: &str, item: Item) {
+        self.with(table, |_exists| ());
         let put = Put::builder().table_name(table).set_item(Some(item)).build().expect("the put is complete");
         let result = self.lock().put(put);
         result.unwrap_or_else(|error| panic!("the item for table {table:?} is invalid: {:?}", error.source()));
@@ -193,7 +194,8 @@ impl MemoryStore {
 
     #[track_caller]
     fn with<T>(&self, name: &str, work: impl FnOnce(&mut Table) -> T) -> T {
-        self.lock().table_mut(name).map(work).unwrap_or_else(|rejection| panic!("{rejection}"))
+        let result = self.lock().table_mut(name).map(work);
+        result.unwrap_or_else(|rejection| panic!("{rejection}; its tables are {:?}", self.tables()))
     }
 
     fn lock(&self) -> MutexGuard<'_, Tables> {

@@ -35,7 +35,7 @@ pub use self::run::Run;
 pub use self::subscription::Subscription;
 
 use self::order::Order;
-use self::setup::{Deployment, Setup, Start};
+use self::setup::{Deployment, Setup, starter};
 use crate::invocation::Crash;
 use crate::kit::{Given, Kit};
 
@@ -90,8 +90,7 @@ impl System {
     ) -> Self {
         let mut subscription = subscription.into();
         subscription.is_fifo |= self.setup.given.is_fifo;
-        let start: Start = Box::new(move |kit| Ok(Rc::new(build(kit).map_err(|error| error.to_string())?)));
-        self.setup.consumers.push(Rc::new(Deployment { start, subscription }));
+        self.setup.consumers.push(Rc::new(Deployment { start: starter(build), subscription }));
         self
     }
 
@@ -131,6 +130,7 @@ impl System {
     /// * `test` panics,
     /// * a mistake blocks a commit that [`Run::mistakes`] has not returned to the test, or a [strict](Given::strict) test has any report,
     /// * a message ends in quarantine that [`Run::quarantined`] has not returned to the test,
+    /// * the name of a [provider](Kit::provider), a [setting](Given::setting) or a [subscribed type](Subscription::to) is mistyped,
     /// * one function declares a table with `guarded_by`, and one writes its rows without that, or
     /// * the queues never become empty.
     #[track_caller]
@@ -193,7 +193,11 @@ impl System {
             let order = Order::new(seed);
             let order = if run.has_race() { order.describe_with_race() } else { order.to_string() };
             // The test's own assertion fails only because the stopped message was not applied.
-            let problem = run.interruption().unwrap_or_else(|| message(panic.as_ref()).to_owned());
+            let mut problem = run.interruption().unwrap_or_else(|| message(panic.as_ref()).to_owned());
+            // A mistyped name can be why the assertion fails.
+            if let Some(mistyped) = run.mistyped_name().filter(|mistyped| *mistyped != problem) {
+                problem = format!("{problem}\n{mistyped}");
+            }
             return Err(format!(
                 "{problem}\n\nThe test fails when {order}{crash}.\nTo run only this order, add .seeds([{seed}]).\n\n{}\n",
                 run.report()

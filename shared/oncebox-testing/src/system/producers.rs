@@ -68,7 +68,7 @@ impl Client {
             self.history.add("the test calls a producer");
             let database = self.kit.database();
             let work = database.reporting(producer(&self.kit));
-            let invocation = self.history.invoke_behind(self.gate.clone(), &self.name, work);
+            let invocation = self.history.invoke_behind(self.gate.clone(), &self.name, None, work);
             let result = tokio::time::timeout(PRODUCER_TIMEOUT, invocation).await;
             self.note_cause();
             match result {

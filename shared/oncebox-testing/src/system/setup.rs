@@ -27,6 +27,13 @@ pub(super) struct Deployment {
 
 pub(super) type Start = Box<dyn Fn(&Kit) -> Result<Rc<dyn Process>, String>>;
 
+/// Returns what starts a process of the consumer that `build` creates.
+pub(super) fn starter<S: Clone + Send + Sync + 'static, E: fmt::Display>(
+    build: impl Fn(&Kit) -> Result<Consumer<S>, E> + 'static,
+) -> Start {
+    Box::new(move |kit| Ok(Rc::new(kit.providers.building(|| build(kit)).map_err(|error| error.to_string())?)))
+}
+
 /// A running [`Consumer`], whatever its state is.
 pub(super) trait Process {
     fn name(&self) -> &str;

@@ -14,7 +14,7 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Receives the events of these types.
+    /// Receives the events of these types. The test fails for a type that nobody publishes or handles, unless the consumer ignores it.
     pub fn to<'a>(event_types: impl IntoIterator<Item = &'a str>) -> Self {
         Self { event_types: Some(event_types.into_iter().map(str::to_owned).collect()), ..Self::all() }
     }
@@ -37,6 +37,10 @@ impl Subscription {
     /// Makes the queue a FIFO queue, which keeps the order of each aggregate's events.
     pub fn fifo(self) -> Self {
         Self { is_fifo: true, ..self }
+    }
+
+    pub(super) fn listed_types(&self) -> &[String] {
+        self.event_types.as_deref().unwrap_or_default()
     }
 
     pub(super) fn accepts(&self, event_type: &str) -> bool {

@@ -1,6 +1,6 @@
 //! Plays relay and topic: copies new outbox rows and the test's messages to the queues of their subscribers.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::rc::Rc;
 
 use oncebox::event::Envelope;
@@ -15,6 +15,7 @@ use super::subscription::Subscription;
 use crate::invocation::History;
 use crate::kit::{Kit, SentMessage, SqsMessage};
 use crate::memory::{Change, StreamRecord};
+use crate::names::is_slip;
 
 type Subscriber = (Rc<dyn Process>, Subscription);
 
@@ -23,6 +24,10 @@ pub(super) struct Topic {
     history: Rc<History>,
     /// The consumer and the subscription of each queue.
     subscribers: Vec<Subscriber>,
+    /// The types that any deployed version of a consumer handles.
+    handled: BTreeSet<&'static str>,
+    /// The types that have been published, and whether the test has named one that no queue receives.
+    published: BTreeMap<String, bool>,
     /// The ids of the events that have gone to each queue.
     received: HashSet<(usize, String)>,
     pub(super) queues: Queues,
@@ -38,6 +43,8 @@ impl Topic {
         Self {
             kit,
             history,
+            handled: subscribers.iter().flat_map(|(consumer, _)| consumer.types_of_outboxes()).collect(),
+            published: BTreeMap::new(),
             subscribers,
             received: HashSet::new(),
             queues: Queues::default(),
@@ -67,6 +74,37 @@ impl Topic {
         if problems.is_empty() { Ok(()) } else { Err(problems.join("\n")) }
     }
 
+    /// Gives the queue of the consumer with the same name to `consumer`, and returns that queue.
+    pub(super) fn replace(&mut self, consumer: &Rc<dyn Process>) -> Result<usize, String> {
+        let queue = self.queue_of(consumer.name())?;
+        self.subscribers.get_mut(queue).expect("every queue has a consumer").0 = Rc::clone(consumer);
+        self.handled.extend(consumer.types_of_outboxes());
+        Ok(queue)
+    }
+
+    /// Describes a type that a subscription or a message of the test names, and that no handler has.
+    pub(super) fn mistyped_type(&self) -> Option<String> {
+        let handled = Vec::from_iter(&self.handled);
+        let in_subscription = self.subscribers.iter().find_map(|(consumer, subscription)| {
+            // With a decoder, this is empty, because the handlers can have other names than the subscription.
+            let own = consumer.types_of_outboxes();
+            let is_meant = |name: &str, other: &str| is_slip(name, other) && !subscription.accepts(other);
+            let name = subscription.listed_types().iter().find(|name| {
+                let is_known = self.handled.contains(name.as_str()) || self.published.contains_key(*name);
+                !is_known && own.iter().any(|other| consumer.lacks_handler(name) || is_meant(name, other))
+            })?;
+            Some(format!("{} subscribes to {name:?}, which nobody publishes or handles", consumer.name()))
+        });
+        let in_message = || {
+            let mut dropped = self.published.iter().filter(|(_, is_dropped)| **is_dropped).map(|(name, _)| name);
+            let name = dropped.find(|name| {
+                !self.handled.contains(name.as_str()) && self.handled.iter().any(|other| is_slip(name, other))
+            })?;
+            Some(format!("the test publishes {name:?}, to which nobody subscribes"))
+        };
+        Some(format!("{}; the handled types are {handled:?}", in_subscription.or_else(in_message)?))
+    }
+
     /// Publishes the new rows of the outbox table.
     pub(super) fn relay(&mut self) {
         let records = self.kit.memory().stream_after(self.kit.setting("OUTBOX_TABLE"), self.streamed);
@@ -81,6 +119,7 @@ impl Topic {
             };
             self.check_subscriptions(&event);
             self.fan_out("the relay publishes", &SentMessage::published(&event, body, self.kit.database().now()));
+            self.published.insert(event.event_type.clone(), false);
             self.events.push(event);
         }
     }
@@ -109,6 +148,8 @@ impl Topic {
     pub(super) fn publish(&mut self, message: SqsMessage) {
         let message = self.prepare(message);
         self.fan_out("the test publishes", &message);
+        let is_received = self.subscribers.iter().any(|(_, subscription)| subscription.accepts(&message.event_type));
+        self.published.entry(message.event_type).or_insert(!is_received);
     }
 
     /// Sends a message of the test to the queue of one consumer.
@@ -130,12 +171,18 @@ impl Topic {
 
     #[track_caller]
     fn send_to(&mut self, action: &str, consumer: &str, message: &SentMessage) {
-        let names = Vec::from_iter(self.subscribers.iter().map(|(consumer, _)| consumer.name()));
-        let Some(queue) = names.iter().position(|name| *name == consumer) else {
-            panic!("the system has no consumer {consumer:?}, only {names:?}")
+        let queue = match self.queue_of(consumer) {
+            Ok(queue) => queue,
+            Err(problem) => panic!("{problem}"),
         };
         let queued = self.enqueue(queue, message);
         self.history.add(format_args!("{action} {}: {queued}", message.label));
+    }
+
+    fn queue_of(&self, consumer: &str) -> Result<usize, String> {
+        let names = Vec::from_iter(self.subscribers.iter().map(|(consumer, _)| consumer.name()));
+        let queue = names.iter().position(|name| *name == consumer);
+        queue.ok_or_else(|| format!("the system has no consumer {consumer:?}, only {names:?}"))
     }
 
     fn prepare(&mut self, message: SqsMessage) -> SentMessage {

@@ -196,12 +196,12 @@ impl Exchange {
         const NAME: &str = "not-storable";
         let Some(cause) = lock(&self.why_not_storable).take() else { return };
         if self.replays_only_status() && *lock(&self.progress) == RequestProgress::Refused {
-            tracing::warn!(
-                target: MISTAKES,
-                mistake = NAME,
+            let message = format!(
                 "a request with commit.key is lost: {cause}. Let the route store less, and have the request sent again, as \
                  docs/how-to/webhook.md#limits says"
             );
+            tracing::warn!(target: MISTAKES, mistake = NAME, "{message}");
+            self.api.database.reporter.add_to_log(NAME, &message);
             count_for_alarm(NAME, 1, self.api.database.now());
         }
     }

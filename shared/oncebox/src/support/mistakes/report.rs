@@ -149,6 +149,14 @@ impl Reporter {
         }
     }
 
+    /// Shows a test an alarm that is no [`Mistake`], because no code can allow it.
+    #[cfg(feature = "router")]
+    pub(crate) fn add_to_log(&self, name: &'static str, message: &str) {
+        if let Some(log) = &self.log {
+            log.add(name, message, false);
+        }
+    }
+
     /// Emits the metric of the reports so far.
     pub(crate) fn emit_metrics(&self, now: impl Fn() -> Timestamp) {
         if !self.has_uncounted.swap(false, Ordering::Relaxed) {
@@ -209,6 +217,12 @@ impl MistakeLog {
     #[must_use]
     pub fn is_warning(name: &str) -> bool {
         Mistake::named(name).is_some_and(|mistake| mistake.severity() == Severity::Warning)
+    }
+
+    /// Returns why a list of names cannot be allowed, if it has an unknown one.
+    #[must_use]
+    pub fn problem_of(list: &str) -> Option<String> {
+        Mistake::problem_of(list)
     }
 
     /// Allows exactly these mistakes in all functions, as the environment variable `ALLOW_MISTAKES` does.
