@@ -1,5 +1,6 @@
 //! What docs/how-to/testing.md promises about fake providers, redrives, deployments and the clock.
 
+mod auction;
 mod clock;
 mod deployments;
 mod names;

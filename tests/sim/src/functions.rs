@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use oncebox::consumer::Consumer;
-use oncebox::dynamodb::Database;
+use oncebox::dynamodb::{Database, Table};
 use oncebox::effect::Reads;
 use oncebox::http::Provider;
 use oncebox::operations::{MistakeLog, Quarantine, Replay, Selection};
@@ -18,6 +18,7 @@ use oncebox::time::{Clock, Deadline};
 use oncebox_testing::CountedIds;
 use tokio::sync::Notify;
 
+use crate::auction;
 use crate::busy_handlers;
 use crate::clients;
 use crate::dry_runs;
@@ -165,6 +166,15 @@ pub(crate) fn outbox(world: &Arc<World>) -> Outbox {
     outbox.inbox("inbox")
 }
 
+/// Starts a process of the auction's API.
+pub(crate) fn auction_outbox(world: &Arc<World>) -> Outbox {
+    without_routes(database(world)).inbox("inbox")
+}
+
+pub(crate) fn auction_tables() -> auction::Tables {
+    auction::Tables { lots: Table::new("effects", ["id"]).folding(), tallies: Table::new("totals", ["id"]) }
+}
+
 fn without_routes(database: Database) -> Outbox {
     Outbox::new(database, "outbox", "/sim").timers(TIMERS).format(Format::V10)
 }
@@ -225,6 +235,10 @@ fn consumer(world: &Arc<World>, database: &Database, app: App) -> Consumer<App> 
             if version >= 3 { builder.on(handlers::write_receipt::<OrderInvoiced>) } else { builder }
         }
         Subscriber::Balance => builder.on_unhandled(|_| None).on(handlers::update_balance),
+        Subscriber::Statement if world.plan.is_auction => builder
+            .outbox(without_routes(database.clone()))
+            .on(|bid, reads: Reads| auction::count(bid, reads, auction_tables()))
+            .on(|ended, reads: Reads| auction::close(ended, reads, auction_tables())),
         Subscriber::Statement => match world.plan.writes {
             Some(writes) => builder
                 .decode(busy_handlers::several_events())

@@ -20,6 +20,10 @@
 //! * `load`, `outages` and `provider_outages` measure what a failure costs, with the times in `latency`.
 //! * [`Mutant`] is a naive design that the audit must catch, so that we know that it can.
 
+#[allow(dead_code, unreachable_pub, reason = "the code is written as the reader's project has it")]
+#[rustfmt::skip] // It has the format of the manual's samples.
+#[path = "../../../examples/auction/auction.rs"]
+mod auction;
 mod audit;
 mod busy_handlers;
 mod claims;

@@ -31,6 +31,8 @@ pub struct Plan {
     pub capacity: Option<Capacity>,
     /// Whether all processes of a consumer take turns, although fewer would be enough.
     pub uses_all_instances: bool,
+    /// Whether the statement has the handlers of `examples/auction`.
+    pub is_auction: bool,
     /// After how many seconds Lambda replaces a process.
     pub process_lifetime: Option<u64>,
     /// Whether calls have no circuit breaker.

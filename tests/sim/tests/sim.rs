@@ -184,6 +184,7 @@ fn a_failure_under_load_costs_only_its_own_share() {
         ("hot_item_per_second", 50.0..110.0),
         ("folded_per_second_10", 300.0..1000.0),
         ("sale_per_second", 400.0..5000.0),
+        ("bids_unavailable_percent", 0.0..0.1),
         ("transfers_ratio", 0.7..10.0),
         ("folded_write_units", 2.0..3.0),
         ("beside_busy_wait_ms", 0.0..2000.0),

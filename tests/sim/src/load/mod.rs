@@ -1,5 +1,6 @@
 //! What a failure or a busy item costs under load, as a table and plots for `docs/`. One simulated event is one event.
 
+mod bids;
 mod busy;
 mod consumers;
 mod measurement;
@@ -72,7 +73,8 @@ pub fn write_load_table(keys: &str) -> io::Result<bool> {
         let worst = limit.worst(&series);
         let figure = if worst < 100.0 { (worst * 100.0).round() / 100.0 } else { worst.round() };
         let (least, most) = (points.iter().min().unwrap(), points.iter().max().unwrap());
-        let row = format!("| `{key}` | {description} | {least} to {most} {unit} | {figure} |");
+        let range = if least == most { least.to_string() } else { format!("{least} to {most}") };
+        let row = format!("| `{key}` | {description} | {range} {unit} | {figure} |");
         if FOR_USERS.iter().any(|part| key.contains(part)) {
             rates += &format!("{row}\n");
         } else {

@@ -24,11 +24,15 @@ use crate::functions;
 use crate::plan::Capacity;
 use crate::world::World;
 
+const FIRST_PRICE: u64 = 100;
+
 /// What a route reads before it inserts an order.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Route {
     Unchecked,
     Checked,
+    /// It also raises the price.
+    Writes,
     /// It also lists rows whose parent is the price, and inserts one.
     Lists,
     /// It reads without a check, and emits an event of one aggregate to a FIFO topic.
@@ -59,23 +63,38 @@ pub(super) async fn rate(kind: Route, size: Size, clients: u64) -> Measurement {
 
 /// Returns the percentage of requests that get status 503, if they arrive at this rate and at random times.
 pub(super) async fn unavailable_percent(kind: Route, size: Size, per_second: u64) -> Measurement {
-    let (world, mut requests, mut time) = (without_consumers(), Vec::new(), 0.0);
-    for number in 0..per_second * size.length(60, 2) {
+    let world = without_consumers();
+    let request = |number: u64| send(Arc::clone(&world), kind, number.to_string());
+    let statuses = at_random_times(&world, per_second, size.length(60, 2), request).await;
+    let percent = ratio(100 * count(&statuses, StatusCode::SERVICE_UNAVAILABLE), statuses.len() as u64);
+
+    let measurement = measurement(&world, &statuses, percent);
+    let raises = if kind == Route::Writes { count(&statuses, StatusCode::OK) } else { 0 };
+    let Price { cents } = world.tables.value("effects", "price").unwrap();
+    Measurement { errors: measurement.errors + cents.abs_diff(FIRST_PRICE + raises) as usize, ..measurement }
+}
+
+/// Sends requests as a Poisson process does: none waits for another. Returns their statuses, in the order of their numbers.
+pub(super) async fn at_random_times<F: Future<Output = StatusCode> + 'static>(
+    world: &World,
+    per_second: u64,
+    seconds: u64,
+    request: impl Fn(u64) -> F,
+) -> Vec<StatusCode> {
+    let (mut requests, mut time) = (Vec::new(), world.now() as f64);
+    for number in 0..per_second * seconds {
         time -= (1.0 - fastrand::f64()).ln() * 1000.0 / per_second as f64;
-        sleep(Duration::from_millis((time as u64).saturating_sub(world.now()))).await;
-        requests.push(spawn_local(send(Arc::clone(&world), kind, number.to_string())));
+        if time as u64 > world.now() {
+            sleep(Duration::from_millis(time as u64 - world.now())).await;
+        }
+        requests.push(spawn_local(request(number)));
     }
-    let statuses = Vec::from_iter(join_all(requests).await.into_iter().map(Result::unwrap));
-    measurement(
-        &world,
-        &statuses,
-        ratio(100 * count(&statuses, StatusCode::SERVICE_UNAVAILABLE), statuses.len() as u64),
-    )
+    join_all(requests).await.into_iter().map(Result::unwrap).collect()
 }
 
 fn without_consumers() -> Arc<World> {
     let world = world(Capacity { instances: 0, batch_size: 0 }, Vec::new());
-    world.tables.put_value("effects", json!({ "id": "price", "cents": 100 }));
+    world.tables.put_value("effects", json!({ "id": "price", "cents": FIRST_PRICE }));
     world
 }
 
@@ -89,6 +108,9 @@ async fn send(world: Arc<World>, kind: Route, key: String) -> StatusCode {
             let Price { cents } = reads.get_item(&prices, "price").await?.unwrap();
             let mut writes =
                 Transaction::new().apply(Table::new("orders", ["id"]).insert(json!({ "id": key, "cents": cents })));
+            if kind == Route::Writes {
+                writes = writes.apply(prices.item("price").set("cents", cents + 1));
+            }
             if kind == Route::Lists {
                 let rows = Table::new("listed", ["id", "line"]).guarded_by(&prices, "changes");
                 reads.all::<IgnoredAny>(rows.list("price").begins_with(&key)).await?;
@@ -106,7 +128,7 @@ async fn send(world: Arc<World>, kind: Route, key: String) -> StatusCode {
     router.oneshot(request).await.unwrap().status()
 }
 
-fn count(statuses: &[StatusCode], status: StatusCode) -> u64 {
+pub(super) fn count(statuses: &[StatusCode], status: StatusCode) -> u64 {
     statuses.iter().filter(|each| **each == status).count() as u64
 }
 

@@ -6,7 +6,7 @@ use futures::future::LocalBoxFuture;
 
 use super::measurement::{Measurement, Size};
 use super::routes::Route;
-use super::{busy, consumers, relays, routes, timers};
+use super::{bids, busy, consumers, relays, routes, timers};
 use crate::busy_handlers::Writes;
 
 pub(super) type Run = fn(Size, u64) -> LocalBoxFuture<'static, Measurement>;
@@ -46,7 +46,7 @@ const INSTANCES: &[u64] = &[20, 1, 5, 50];
 pub(super) const CONTENTION: &str = "worst_contention_ratio";
 pub(super) const RECOVERY: &str = "worst_recovery_ratio";
 
-pub(super) const SCENARIOS: [Scenario; 42] = [
+pub(super) const SCENARIOS: [Scenario; 47] = [
     Scenario {
         key: RECOVERY,
         description: "Rate of a backlog that has failed before, to that of a new one, on 24 instances",
@@ -216,6 +216,46 @@ pub(super) const SCENARIOS: [Scenario; 42] = [
         series: series!("" => |size, rate| routes::unavailable_percent(Route::Checked, size, rate)),
         range: (&[50, 10, 100], "requests/s"),
         limit: Limit::AtMost(20.0),
+        scales: false,
+    },
+    Scenario {
+        key: "route_write_percent_25",
+        description: "The same if the route also writes that item",
+        series: series!("" => |size, rate| routes::unavailable_percent(Route::Writes, size, rate)),
+        range: (&[25], "requests/s"),
+        limit: Limit::AtMost(1.0),
+        scales: false,
+    },
+    Scenario {
+        key: "route_write_percent_50",
+        description: "The same",
+        series: series!("" => |size, rate| routes::unavailable_percent(Route::Writes, size, rate)),
+        range: (&[50], "requests/s"),
+        limit: Limit::AtMost(10.0),
+        scales: false,
+    },
+    Scenario {
+        key: "route_write_percent_100",
+        description: "The same",
+        series: series!("" => |size, rate| routes::unavailable_percent(Route::Writes, size, rate)),
+        range: (&[100], "requests/s"),
+        limit: Limit::AtMost(50.0),
+        scales: false,
+    },
+    Scenario {
+        key: "bids_unavailable_percent",
+        description: "The same for one lot of the auction, whose consumer folds in batches of 100",
+        series: series!("" => bids::unavailable_percent),
+        range: (&[500], "requests/s"),
+        limit: Limit::AtMost(0.0),
+        scales: false,
+    },
+    Scenario {
+        key: "bids_per_second",
+        description: "Bids that this lot accepts and counts",
+        series: series!("" => bids::rate),
+        range: (&[1000], "requests/s"),
+        limit: Limit::AtLeast(500.0),
         scales: false,
     },
     Scenario {
