@@ -79,7 +79,10 @@ impl Clock for PausedClock {
     fn now(&self) -> Timestamp {
         let runtime = self.runtime.lock().unwrap_or_else(PoisonError::into_inner);
         let _inside = runtime.as_ref().map(Handle::enter);
-        START.checked_add(self.started.elapsed()).unwrap_or(Timestamp::MAX)
+        // A test reads its clock many times for each request, and `checked_add` is slow without optimisation.
+        let elapsed = self.started.elapsed();
+        let seconds = START.as_second().saturating_add_unsigned(elapsed.as_secs());
+        Timestamp::new(seconds, elapsed.subsec_nanos().cast_signed()).unwrap_or(Timestamp::MAX)
     }
 }
 

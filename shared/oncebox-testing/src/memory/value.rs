@@ -22,7 +22,21 @@ fn normalize_fields(fields: &Item, depth: usize) -> Result<Item, Rejection> {
     if fields.contains_key("") {
         return Err(Rejection::invalid("an attribute name is empty"));
     }
-    fields.iter().map(|(name, value)| Ok((name.clone(), normalize(value, depth)?))).collect()
+    // Unlike a new map, a clone hashes no name again.
+    let mut normal = fields.clone();
+    for value in normal.values_mut().filter(|value| depth > MAX_DEPTH || !is_normal_scalar(value)) {
+        *value = normalize(value, depth)?;
+    }
+    Ok(normal)
+}
+
+/// Recognises most values without a `BigDecimal`, which is slow without optimisation.
+fn is_normal_scalar(value: &AttributeValue) -> bool {
+    match value {
+        AttributeValue::S(_) | AttributeValue::Bool(_) => true,
+        AttributeValue::N(text) => !text.starts_with(['0', '+']) && text.parse::<u64>().is_ok(),
+        _ => false,
+    }
 }
 
 /// Checks a value at a level of nesting, and writes its numbers and sets in one form.
@@ -118,10 +132,10 @@ fn value_bytes(value: &AttributeValue) -> usize {
     }
 }
 
-/// One byte for two significant digits, one more, and one for a minus sign.
+/// One byte for two significant digits, one more, and one for a minus sign. The number is [normalized](normalize).
 fn number_bytes(text: &str) -> usize {
-    let digits: String = text.chars().filter(char::is_ascii_digit).collect();
-    digits.trim_matches('0').len().div_ceil(2) + 1 + usize::from(text.starts_with('-'))
+    let significant = text.trim_matches(['0', '.', '-']);
+    (significant.len() - usize::from(significant.contains('.'))).div_ceil(2) + 1 + usize::from(text.starts_with('-'))
 }
 
 /// Returns the name of an attribute of `expected` that the stored `item` does not have with the same value.
