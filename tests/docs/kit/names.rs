@@ -88,6 +88,17 @@ fn a_provider_that_the_code_is_built_with_needs_no_setting() {
 }
 
 #[test]
+fn a_transport_of_the_wiring_needs_no_setting() {
+    let hooks = |env: &'static Env| {
+        let _transport = env.transport("HOOKS");
+        mail(env)
+    };
+    let system = given().system().function(hooks, Subscription::all()).seeds([0]);
+    system.run(|run| assert!(run.provider("HOOKS").requests().is_empty()));
+    assert_fails(&system, r#"["AWS", "HOOKS", "MAIL"]"#, |run| drop(run.provider("HOOK")));
+}
+
+#[test]
 fn a_url_is_trimmed_as_a_function_trims_it() {
     system(given().setting("MAIL_URL", "\u{feff}https://mail.test\u{a0}\n")).run(|run| {
         join(run);
