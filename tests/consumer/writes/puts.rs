@@ -40,7 +40,7 @@ fn wallets(stored: Value) -> Scenario<Consumer> {
         let mut wallet: Wallet = reads.require(&wallets, "w").await?;
         wallet.cents += 50;
         wallet.owner = event.as_ref().map(|Owner { name }| Owner { name: name.clone() }).or(wallet.owner);
-        Ok(Effects::new().apply(wallets.put(&wallet)))
+        Ok::<_, HandlerError>(Effects::new().apply(wallets.put(&wallet)))
     };
     let given = Given::new().table("wallets", ["id"]).put("wallets", stored);
     given.function(|env| env.consumer("wallets", Table::new("wallets", ["id"])).on_type("Deposited", deposit))
