@@ -118,5 +118,6 @@ def correct(aws: Clients, deployed: Names) -> None:
     for name, table in deployed.tables.items():
         # Another emulator can store the template's value as text, which the clients for Rust cannot read.
         aws["dynamodb"].update_table(TableName=table, DeletionProtectionEnabled=False)
-        if name in ("inbox", "outbox"):
+        expiry = aws["dynamodb"].describe_time_to_live(TableName=table)["TimeToLiveDescription"]
+        if name in ("inbox", "outbox") and expiry["TimeToLiveStatus"] != "ENABLED":
             aws["dynamodb"].update_time_to_live(TableName=table, TimeToLiveSpecification={"AttributeName": "expires_at", "Enabled": True})
