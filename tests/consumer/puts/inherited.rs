@@ -80,6 +80,30 @@ fn a_struct_without_unknown_fields_and_a_map_of_plain_values_are_never_blocked()
 }
 
 #[test]
+fn a_stored_default_that_the_struct_leaves_out_is_no_unknown_field() {
+    #[derive(Default, PartialEq, Serialize, Deserialize)]
+    enum Priority {
+        #[default]
+        Normal,
+        High,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Task {
+        done: bool,
+        #[serde(default, skip_serializing_if = "is_normal")]
+        priority: Priority,
+    }
+    fn is_normal(priority: &Priority) -> bool {
+        *priority == Priority::Normal
+    }
+    let finish = |row: With<Task>| items().put(With { field: Task { done: true, ..row.field }, ..row });
+    let hurry = |row: With<Task>| items().put(With { field: Task { priority: Priority::High, ..row.field }, ..row });
+    let task = |done, priority| nested(json!({"done": done, "priority": priority}));
+    assert_eq!(run(&task(false, "Normal"), finish), Ok(task(true, "Normal")));
+    assert_eq!(run(&task(false, "Normal"), hurry), Ok(task(false, "High")));
+}
+
+#[test]
 fn a_value_that_has_not_changed_is_never_blocked_even_if_its_type_writes_it_differently_each_time() {
     #[derive(Serialize, Deserialize)]
     struct Tagged {

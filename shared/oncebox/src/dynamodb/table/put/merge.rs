@@ -14,7 +14,7 @@ use super::members::{self, Origins, Probe, content, is_same_content, members_of,
 use super::moves::{Moves, Taken};
 use super::names::{StoredName, of_field};
 use super::reading::Reading;
-use super::unseen::{Found, Unseen};
+use super::unseen::{Found, Unseen, is_validated};
 use crate::dynamodb::store::Item;
 use crate::dynamodb::store::item_id::is_equal;
 use crate::dynamodb::table::value::attribute::numeric;
@@ -100,7 +100,8 @@ impl Merge {
         if !fields.keys().any(is_lacking) || is_same_content(Some(read), Some(new)) {
             return None;
         }
-        let field = self.unseen.find(stored, read, probe).into_iter().map(|found| found.name).find(is_lacking)?;
+        let mut names = self.unseen.find(stored, read, probe).into_iter().map(|found| found.name);
+        let field = names.find(|name| is_lacking(name) && !is_validated(fields, name, probe))?;
         let reading = Reading::of(Some(read.clone()), probe(stored.clone()));
         reading.is_none_or(|reading| !reading.allows(new)).then_some(field)
     }

@@ -187,6 +187,12 @@ impl Field<'_> {
     }
 }
 
+/// Returns whether a struct refuses another value in this field. It then has the field, although it can leave out a default variant.
+pub(super) fn is_validated(fields: &Item, place: &str, probe: Probe<'_>) -> bool {
+    let accepts = |value| probe(Field { fields, place, probe }.with(fields, Some(value))).is_some();
+    fields.get(place).is_some_and(|stored| !accepts(varied(stored)) && accepts(stored.clone()))
+}
+
 /// Returns another value of the same kind. A text keeps its form, so that a time or a decimal number is still one.
 fn varied(value: &AttributeValue) -> AttributeValue {
     fn text(text: &String) -> String {
