@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use oncebox::prelude::*;
 use oncebox_testing::{Given, ProviderResult, Run, Subscription, System};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -44,11 +45,28 @@ struct CardV2 {
     rest: Rest,
 }
 
-async fn charge(due: Message<ChargeDue>, accounts: Table) -> Result<HttpCall, HandlerError> {
+trait Charged: Serialize + DeserializeOwned + Send + 'static {
+    fn charges(&mut self) -> &mut u64;
+}
+
+impl Charged for CardV1 {
+    fn charges(&mut self) -> &mut u64 {
+        &mut self.charges
+    }
+}
+
+impl Charged for CardV2 {
+    fn charges(&mut self) -> &mut u64 {
+        &mut self.charges
+    }
+}
+
+/// Each version has its own card, and so its own closure.
+async fn charge<Card: Charged>(due: Message<ChargeDue>, accounts: Table) -> Result<HttpCall, HandlerError> {
     let call = HttpCall::idempotent(Request::post("/charges").json(&*due)?, Duration::from_hours(24));
     Ok(call.then(async move |_, reads| {
-        let mut account: Account<CardV1> = reads.require(&accounts, &due.id).await?;
-        account.card.charges += 1;
+        let mut account: Account<Card> = reads.require(&accounts, &due.id).await?;
+        *account.card.charges() += 1;
         Ok(Effects::new().apply(accounts.put(&account)))
     }))
 }
@@ -62,12 +80,15 @@ async fn verify(card: Message<CardVerified>, reads: Reads, accounts: Table) -> R
 fn billing_v1(env: &Env) -> impl Function {
     env.consumer("billing", env.table("ACCOUNTS_TABLE", ["id"]))
         .http(env.provider("BANK"))
-        .on(charge)
+        .on(charge::<CardV1>)
 }
 
 fn billing_v2(env: &Env) -> impl Function {
     let accounts = env.table("ACCOUNTS_TABLE", ["id"]);
-    env.consumer("billing", accounts).http(env.provider("BANK")).on(charge).on(verify)
+    env.consumer("billing", accounts)
+        .http(env.provider("BANK"))
+        .on(charge::<CardV2>)
+        .on(verify)
 }
 
 fn system(subscription: Subscription) -> System {
