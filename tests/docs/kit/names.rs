@@ -189,5 +189,9 @@ fn of_an_event_type_or_a_consumer() {
     });
     assert_names("mial", r#"["mail"]"#, || system(given()).run(|run| run.send("mial", &joined())));
     // The filter drops another type on purpose.
-    subscribed(["Joined"]).run(|run| run.publish(SqsMessage::json("Left", "{}")));
+    for other in ["Left", "Rejoined", "Joined2"] {
+        subscribed(["Joined"]).run(|run| run.publish(SqsMessage::json(other, "{}")));
+    }
+    // Another test deploys the version that handles it.
+    given().system().function(mail, ["Joined", "Left"]).seeds([0]).run(join);
 }

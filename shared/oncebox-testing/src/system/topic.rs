@@ -88,10 +88,13 @@ impl Topic {
         let in_subscription = self.subscribers.iter().find_map(|(consumer, subscription)| {
             // With a decoder, this is empty, because the handlers can have other names than the subscription.
             let own = consumer.types_of_outboxes();
-            let is_meant = |name: &str, other: &str| is_slip(name, other) && !subscription.accepts(other);
+            // A subscription that has all of them can list a type for a version that this test does not deploy.
+            let is_meant = |name: &str, other: &str| {
+                !subscription.accepts(other) && (consumer.lacks_handler(name) || is_slip(name, other))
+            };
             let name = subscription.listed_types().iter().find(|name| {
                 let is_known = self.handled.contains(name.as_str()) || self.published.contains_key(*name);
-                !is_known && own.iter().any(|other| consumer.lacks_handler(name) || is_meant(name, other))
+                !is_known && own.iter().any(|other| is_meant(name, other))
             })?;
             Some(format!("{} subscribes to {name:?}, which nobody publishes or handles", consumer.name()))
         });
