@@ -47,6 +47,25 @@ fn a_timer_that_a_wait_has_fired_still_counts() {
 }
 
 #[test]
+fn a_timer_that_fires_with_its_commit_counts_too() {
+    let message = failure(|| lent(&[("a", 0)]).then_no_timer());
+    assert!(message.contains(r#"has fired ["Overdue of Book#a"]"#), "{message}");
+    lent(&[("a", 0)])
+        .when_timer_fires()
+        .then_has("books", "a", json!({"fines": 1}))
+        .then_no_timer();
+}
+
+#[test]
+fn a_fired_event_that_the_test_has_checked_is_no_slip() {
+    lent(&[("a", 1)])
+        .wait(2 * HOUR)
+        .then_emitted(|_: &Overdue, _| ())
+        .then_no_timer()
+        .when_timer_fires();
+}
+
+#[test]
 fn fired_events_are_delivered_by_their_due_times_and_before_the_next_timer() {
     let test = lent(&[("late", 9), ("second", 2), ("a", 1), ("b", 1)]).wait(3 * HOUR);
     let test = test.when_timer_fires().then_verdicts(["applied"; 2]).then_no_item("books", ["second"]);

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use oncebox::dynamodb::{Item, to_item};
 use oncebox::event::{Envelope, Event};
-use oncebox::operations::StoredEvent;
 use serde::Serialize;
 
 use super::given::Kit;
@@ -27,9 +26,15 @@ pub struct Scenario<T> {
     /// The records of the last delivery.
     pub(super) records: Vec<Record>,
     pub(super) messages: usize,
-    /// The events of fired timers that have not been delivered, the earliest first.
-    pub(super) fired: Vec<StoredEvent>,
+    pub(super) seen: Seen,
     pub(super) before: Before,
+}
+
+/// The ids of the emitted events that the test has dealt with.
+#[derive(Debug, Default)]
+pub(super) struct Seen {
+    pub(super) checked: BTreeSet<String>,
+    pub(super) delivered: BTreeSet<String>,
 }
 
 /// What had happened before the last delivery or call.
@@ -44,8 +49,8 @@ pub(super) struct Before {
 impl<T> Scenario<T> {
     pub(super) fn new(kit: Kit, subject: T) -> Self {
         let before = Before::now(&kit);
-        let (records, fired) = Default::default();
-        Self { kit, subject, timeout: Duration::from_secs(10), records, messages: 0, fired, before }
+        let (records, seen) = Default::default();
+        Self { kit, subject, timeout: Duration::from_secs(10), records, messages: 0, seen, before }
     }
 
     /// Returns the database and tables of this test.
@@ -86,8 +91,8 @@ impl<T> Scenario<T> {
 
     /// Advances the clock, and fires the timers that are due then. [`then_emitted`](Self::then_emitted) finds their events, and
     /// `when_timer_fires` delivers them.
-    pub fn wait(mut self, time: Duration) -> Self {
-        self.fired.extend(self.kit.wait(time));
+    pub fn wait(self, time: Duration) -> Self {
+        self.kit.wait(time);
         self
     }
 
@@ -137,8 +142,9 @@ impl<T> Scenario<T> {
     /// # Panics
     /// Panics if there is no such event or more than one.
     #[track_caller]
-    pub fn then_emitted<E: Event>(self, check: impl FnOnce(&E, &Envelope)) -> Self {
+    pub fn then_emitted<E: Event>(mut self, check: impl FnOnce(&E, &Envelope)) -> Self {
         let envelope = self.only_emitted(E::TYPE);
+        self.seen.checked.insert(envelope.id.clone());
         let _report = OnPanic(self.report());
         check(&serde_json::from_str(envelope.data.get()).expect("the event has another shape"), &envelope);
         self
