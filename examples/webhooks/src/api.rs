@@ -62,7 +62,10 @@ async fn login(
     let header = request.headers().get("authorization");
     let key = header.and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
     let key = key.ok_or_else(refusal)?.to_owned();
-    let (id, _) = key.rsplit_once('.').ok_or_else(refusal)?;
+    let (id, _) = key
+        .rsplit_once('.')
+        .filter(|(id, _)| !id.is_empty())
+        .ok_or_else(refusal)?;
     let customer: Customer = reads.get_item(&customers, id).await?.ok_or_else(refusal)?;
     if customer.key_hash != hex::encode(Sha256::digest(&key)) {
         return Err(refusal());
@@ -245,10 +248,20 @@ fn valid_url(text: &str, allows_http: bool) -> Result<String, ApiError> {
     let url = reqwest::Url::parse(text).ok().filter(|url| {
         let has_scheme = url.scheme() == "https" || url.scheme() == "http" && allows_http;
         let has_login = !url.username().is_empty() || url.password().is_some();
-        has_scheme && !has_login && url.as_str().len() <= MAX_URL_BYTES
+        let has_host = url
+            .domain()
+            .is_none_or(|name| name.split_terminator('.').all(is_label));
+        has_scheme && has_host && !has_login && url.as_str().len() <= MAX_URL_BYTES
     });
     let problem = format!("url must be an https URL of up to {MAX_URL_BYTES} bytes, with no user");
     url.map(String::from).ok_or(ApiError::new(400, problem))
+}
+
+fn is_label(text: &str) -> bool {
+    !text.is_empty()
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
 }
 
 fn valid_types(chosen: &[String]) -> Result<Vec<String>, ApiError> {

@@ -546,7 +546,8 @@ fn a_malformed_url_or_an_unknown_type_gets_status_400() {
     service().seeds([0]).run(|run| {
         let long = format!("{URL}{}", "x".repeat(2000));
         let urls = "ann.test /hooks https:// https://[::1 https://ann.test:99999 http://ann.test \
-                    ftp://ann.test file:///hooks https://ann:pw@ann.test https://:pw@ann.test";
+                    ftp://ann.test file:///hooks https://ann:pw@ann.test https://:pw@ann.test \
+                    https://.. https://a{b.test";
         for url in urls.split(' ').chain(["", "https://ann .test", &long]) {
             assert_eq!(try_register(run, "ann", url).status(), 400, "{url}");
         }
