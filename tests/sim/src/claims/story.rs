@@ -8,7 +8,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aws_sdk_dynamodb::types::{AttributeValue, TransactWriteItem, Update};
+use aws_sdk_dynamodb::types::{AttributeValue, Delete, TransactWriteItem, Update};
 use oncebox::consumer::{Consumer, HandlerError};
 use oncebox::dynamodb::{Database, Item};
 use oncebox::effect::{Change, Effects};
@@ -311,15 +311,30 @@ impl Flaw {
                 });
             }
         }
-        let deletes = actions.iter_mut().filter_map(|action| action.delete.as_mut());
-        for delete in deletes.filter(|delete| self == Self::CancelsNewer && !has_mark && delete.table_name == TIMERS) {
-            (delete.condition_expression, delete.expression_attribute_values) = (None, None);
+        if self == Self::CancelsNewer && !has_mark && actions.iter().any(logs_last_tick) {
+            actions.iter_mut().for_each(delete_timer_blindly);
         }
         let updates = actions.iter_mut().filter_map(|action| action.update.as_mut());
         for update in updates.filter(|update| self == Self::FiredRowWaits && update.table_name == TIMERS) {
             let removed = update.expression_attribute_names.iter_mut().flat_map(|names| names.values_mut());
             removed.filter(|name| ["event_id", "created_at"].contains(&name.as_str())).for_each(|name| name.push('_'));
         }
+    }
+}
+
+fn logs_last_tick(action: &TransactWriteItem) -> bool {
+    let values = action.update().and_then(Update::expression_attribute_values);
+    let texts = Vec::from_iter(values.iter().flat_map(|values| values.values()).filter_map(|value| value.as_s().ok()));
+    texts.iter().any(|text| *text == "renews")
+        && texts.iter().any(|text| serde_json::from_str(text).is_ok_and(|tick: Tick| tick.cancels()))
+}
+
+/// Turns the conditional cancel of a timer, or the check that stands for it, into a delete without a condition.
+fn delete_timer_blindly(action: &mut TransactWriteItem) {
+    let checked = action.condition_check().map(|check| (check.table_name(), check.key()));
+    if let Some((TIMERS, key)) = checked.or(action.delete().map(|delete| (delete.table_name(), delete.key()))) {
+        let delete = Delete::builder().table_name(TIMERS).set_key(Some(key.clone())).build().unwrap();
+        *action = TransactWriteItem::builder().delete(delete).build();
     }
 }
 

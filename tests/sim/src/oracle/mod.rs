@@ -132,7 +132,8 @@ impl Case {
             self.items.iter().for_each(|(key, item)| world.tables.put_item(key.table(), to_item(item)));
             // One write takes most of a second's units from a full item, so no attempt would get as far as its refusal.
             lock(&world.write_units).never_throttles = self.items.values().any(|item| item.contains_key(FILLER));
-            world.mistakes.allow(&self.allowed.join(","));
+            // The handlers edit an address that has no `Rest`, and the loop expects its other fields to stay.
+            world.mistakes.allow(&[&self.allowed[..], &["put-inherits-field"]].concat().join(","));
             let world = Arc::new(world);
             self.deliver(&world).await;
 
