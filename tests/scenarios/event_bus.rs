@@ -3,16 +3,17 @@
 use aws_sdk_eventbridge::config::{BehaviorVersion, Credentials, Region};
 use aws_sdk_eventbridge::types::Target;
 use aws_sdk_eventbridge::{Client, Config};
-use aws_sdk_sqs::types::QueueAttributeName::QueueArn;
+use aws_sdk_sqs::types::QueueAttributeName::{Policy, QueueArn};
 use oncebox_testing::number;
 use oncebox_tests::Stack;
+use serde_json::json;
 
 use crate::orders::{create_account_and_stock, entries, order};
 
 const BUS: &str = "arn:aws:events:us-east-1:000000000000:event-bus/default";
 const RULE: &str = "placed-orders";
 
-/// Creates a rule that sends `OrderPlaced` to these queues. Their policies allow it only in the emulator, which ignores them.
+/// Creates a rule that sends `OrderPlaced` to these queues, and replaces their policies with one that allows it.
 async fn send_placed_orders(stack: &Stack, queues: [&str; 2]) {
     let variables = stack.aws_variables();
     let variable = |wanted| variables.iter().find(|(name, _)| *name == wanted).unwrap().1.to_owned();
@@ -29,6 +30,11 @@ async fn send_placed_orders(stack: &Stack, queues: [&str; 2]) {
     for (id, queue) in queues.iter().enumerate() {
         let attributes = stack.sqs.get_queue_attributes().queue_url(*queue).attribute_names(QueueArn).send().await;
         let arn = attributes.unwrap().attributes.unwrap().remove(&QueueArn).unwrap();
+        let allow = json!({
+            "Effect": "Allow", "Principal": {"Service": "events.amazonaws.com"}, "Action": "sqs:SendMessage", "Resource": arn,
+        });
+        let policy = json!({"Version": "2012-10-17", "Statement": [allow]}).to_string();
+        stack.sqs.set_queue_attributes().queue_url(*queue).attributes(Policy, policy).send().await.unwrap();
         let target = Target::builder().id(id.to_string()).arn(arn).build().unwrap();
         let response = event_bridge.put_targets().rule(RULE).targets(target).send().await.unwrap();
         assert_eq!(response.failed_entry_count, 0, "{response:?}");

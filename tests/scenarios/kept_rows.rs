@@ -9,7 +9,7 @@ use oncebox_testing::{MemoryPublisher, SqsBatch};
 use oncebox_tests::Stack;
 use serde_json::{Value, json};
 
-use crate::orders::{LONG_TIMEOUT, create_account_and_stock, entries, order, wait_for_status};
+use crate::orders::{LONG_TIMEOUT, LONG_VISIBILITY, create_account_and_stock, entries, order, wait_for_status};
 
 #[tokio::test]
 async fn kept_rows_expire_after_publication_and_a_replay_applies_nothing_twice() {
@@ -51,7 +51,7 @@ async fn kept_rows_expire_after_publication_and_a_replay_applies_nothing_twice()
 
 #[tokio::test]
 async fn events_of_a_consumer_are_published_even_if_its_message_is_never_acknowledged() {
-    let stack = Stack::start(&[LONG_TIMEOUT]).unwrap();
+    let stack = Stack::start(&[LONG_TIMEOUT, LONG_VISIBILITY]).unwrap();
     create_account_and_stock(&stack).await;
     // The test delivers the message itself and ignores the response.
     stack.enable_event_sources("inventory", false).await.unwrap();

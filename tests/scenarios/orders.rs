@@ -6,6 +6,8 @@ use serde_json::{Value, json};
 
 /// For a test that invokes a consumer itself, because nothing delivers its message again after a timeout.
 pub(crate) const LONG_TIMEOUT: &str = "--parameter=FunctionTimeoutSeconds=30";
+/// Lambda changes a mapping only if its queue hides a message for at least the function's timeout.
+pub(crate) const LONG_VISIBILITY: &str = "--parameter=VisibilityTimeoutSeconds=30";
 
 pub(crate) async fn create_account_and_stock(stack: &Stack) {
     let account = item([

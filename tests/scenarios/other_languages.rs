@@ -8,7 +8,7 @@ use oncebox_testing::{SqsBatch, number};
 use oncebox_tests::Stack;
 use serde_json::{Value, json};
 
-use crate::orders::{LONG_TIMEOUT, create_account_and_stock, wait_for_status};
+use crate::orders::{LONG_TIMEOUT, LONG_VISIBILITY, create_account_and_stock, wait_for_status};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Language {
@@ -131,7 +131,7 @@ async fn order_placed(stack: &Stack, order_id: &str) -> String {
 async fn orders_of_a_python_or_typescript_producer_are_applied_once_by_consumers_in_every_language() {
     use Language::{Python, Rust, TypeScript};
 
-    let stack = Stack::start(&[LONG_TIMEOUT]).unwrap();
+    let stack = Stack::start(&[LONG_TIMEOUT, LONG_VISIBILITY]).unwrap();
     create_account_and_stock(&stack).await;
     // The test delivers the messages itself.
     stack.enable_event_sources("billing", false).await.unwrap();

@@ -101,14 +101,13 @@ pub(super) const DYNOXIDE_IN_TRANSACTION: &[&str] = &[
     "ADD amount :red", "DELETE labels :red",
 ];
 
-/// MiniStack compares the members of number sets as text, moves the elements of a list too early, and accepts wrong syntax.
-/// The library's typed writes have none of these.
+/// MiniStack compares the members of number sets as text, and accepts wrong syntax. The library's typed writes have none of these.
 #[rustfmt::skip]
 pub(super) const MINISTACK: &[&str] = &[
-    "DELETE sizes :sizes", "ADD sizes :sizes", "SET pieces[9] = :n2, pieces[7] = :n1", "REMOVE pieces[0], pieces[1]",
-    "SET amount", "SET amount = :n1,", "SET amount = :n1 SET title = :a", "SET amount = amount + :n1 + :n2",
-    "SET amount = amount * :n2", "SET fresh = size(pieces)", "SET fresh = concat(title, :red)", "ADD amount title",
+    "DELETE sizes :sizes", "ADD sizes :sizes", "SET amount = :n1 SET title = :a",
+    "SET amount = amount * :n2", "SET fresh = size(pieces)", "SET fresh = concat(title, :red)",
 ];
 
-/// MiniStack rejects this update only outside of a transaction.
-pub(super) const MINISTACK_IN_TRANSACTION: &[&str] = &["amount = :n1"];
+/// MiniStack rejects these updates only outside of a transaction.
+pub(super) const MINISTACK_IN_TRANSACTION: &[&str] =
+    &["amount = :n1", "SET amount", "SET amount = :n1,", "SET amount = amount + :n1 + :n2", "ADD amount title"];

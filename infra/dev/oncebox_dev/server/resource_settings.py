@@ -20,11 +20,11 @@ def install() -> None:
 
 
 def _create_table(original: Original, logical_id: str, properties: Json, stack: str) -> tuple[str, Json]:
-    return _with_ttl(original(logical_id, _with_boolean(properties), stack), properties)
+    return _with_ttl_and_backups(original(logical_id, _with_boolean(properties), stack), properties)
 
 
 def _update_table(original: Original, name: str, old: Json, new: Json, *more: Any) -> tuple[str, Json]:
-    return _with_ttl(original(name, _with_boolean(old), _with_boolean(new), *more), new)
+    return _with_ttl_and_backups(original(name, _with_boolean(old), _with_boolean(new), *more), new)
 
 
 def _with_boolean(properties: Json) -> Json:
@@ -32,11 +32,14 @@ def _with_boolean(properties: Json) -> Json:
     return properties | {"DeletionProtectionEnabled": str(properties.get("DeletionProtectionEnabled")).lower() == "true"}
 
 
-def _with_ttl(table: tuple[str, Json], properties: Json) -> tuple[str, Json]:
+def _with_ttl_and_backups(table: tuple[str, Json], properties: Json) -> tuple[str, Json]:
     ttl = properties.get("TimeToLiveSpecification") or {}
     dynamodb._ttl_settings.pop(table[0], None)
     if str(ttl.get("Enabled")).lower() == "true":
         dynamodb._update_ttl({"TableName": table[0], "TimeToLiveSpecification": ttl | {"Enabled": True}})
+    backups = properties.get("PointInTimeRecoverySpecification") or {}
+    if str(backups.get("PointInTimeRecoveryEnabled")).lower() == "true":
+        dynamodb._update_continuous_backups({"TableName": table[0], "PointInTimeRecoverySpecification": backups})
     return table
 
 
