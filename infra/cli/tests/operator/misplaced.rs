@@ -10,7 +10,7 @@ use oncebox_tests::Stack;
 use serde_json::{Value, json};
 
 use crate::support::account::{Account, HOUR, now, time, topic};
-use crate::support::aws::{aws_config, set_variable};
+use crate::support::aws::{aws_config, copy_table, set_variable};
 use crate::support::rows::{create_account, write};
 use crate::support::tool::{Run, Tool, wait_for_row};
 
@@ -50,9 +50,7 @@ impl Restore {
 
     async fn copy(&self, source: impl Fn(&str) -> String, suffix: &str) {
         for table in ["accounts", "charges"] {
-            let restore = self.stack.dynamo.restore_table_to_point_in_time().source_table_name(source(table));
-            let restore = restore.target_table_name(format!("{table}-{suffix}"));
-            restore.use_latest_restorable_time(true).send().await.unwrap();
+            copy_table(&self.stack, &source(table), &format!("{table}-{suffix}")).await;
         }
     }
 
@@ -129,7 +127,7 @@ async fn after_a_resume_with_the_old_tables_they_are_restored_again() {
     let refusal = restore.refusal().await;
     assert!(refusal.contains("restore the same backup again"), "{refusal}");
 
-    // The emulator restores only to the present, and keeps the time of a new table only to the second.
+    // The emulator keeps the time of a new table only to the second.
     tokio::time::sleep(Duration::from_secs(1)).await;
     restore.copy(|table| format!("{table}-first"), "second").await;
     restore.deploy("second", &format!("{}/{}", restore.backup, SystemClock.now()));

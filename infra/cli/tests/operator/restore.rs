@@ -12,7 +12,7 @@ use oncebox_testing::{item, number, text};
 use oncebox_tests::{CLIENT, Stack, http_event};
 use serde_json::{Value, json};
 
-use crate::support::aws::{aws_config, set_variable};
+use crate::support::aws::{aws_config, copy_table, set_variable};
 use crate::support::rows::put;
 use crate::support::tool::{Run, Tool};
 
@@ -121,8 +121,7 @@ async fn a_restore_brings_back_the_writes_names_what_is_lost_and_repeats_nothing
     let from = jiff::Timestamp::from_millisecond(last_commit.max().unwrap()).unwrap();
     tokio::time::sleep(PAST_THE_EDGE).await;
     for (table, ..) in TABLES {
-        let restore = stack.dynamo.restore_table_to_point_in_time().source_table_name(old(table));
-        restore.target_table_name(restored(table)).use_latest_restorable_time(true).send().await.unwrap();
+        copy_table(&stack, &old(table), &restored(table)).await;
     }
     assert_eq!(post(&lost).await, 201);
     wait_for_orders(&stack, 2).await;

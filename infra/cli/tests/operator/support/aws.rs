@@ -57,3 +57,18 @@ pub(crate) async fn set_variable(lambda: &aws_sdk_lambda::Client, function: &str
 pub(crate) fn queue_name(stack: &Stack) -> String {
     stack.name(["queues", "billing"]).rsplit('/').next().unwrap().to_owned()
 }
+
+/// Stands in for a restore to the present, after which DynamoDB no longer names the backup.
+pub(crate) async fn copy_table(stack: &Stack, source: &str, target: &str) {
+    let table = stack.dynamo.describe_table().table_name(source).send().await.unwrap().table.unwrap();
+    let create = stack.dynamo.create_table().table_name(target).billing_mode("PAY_PER_REQUEST".into());
+    create
+        .set_key_schema(table.key_schema)
+        .set_attribute_definitions(table.attribute_definitions)
+        .send()
+        .await
+        .unwrap();
+    for item in stack.dynamo.scan().table_name(source).send().await.unwrap().items.unwrap() {
+        stack.dynamo.put_item().table_name(target).set_item(Some(item)).send().await.unwrap();
+    }
+}
