@@ -64,7 +64,7 @@ class Emulator:
         self.old_filters = self.folder / "old-filters"
         self.permission_log = folder / "permissions.log"
         self.permission_log.touch()
-        # The functions inherit this environment, so nothing else of the caller's is in it.
+        # The functions inherit a part of this environment, so nothing else of the caller's is in it.
         inherited = {
             name: os.environ[name] for name in ("PATH", "HOME", "LANG", "LLVM_PROFILE_FILE") if name in os.environ
         }

@@ -5,6 +5,7 @@ from typing import Any
 
 from hypercorn.asyncio.tcp_server import TCPServer
 from hypercorn.config import Config
+from ministack.core import lambda_runtime
 from ministack.services import cloudformation, eventbridge, lambda_svc, sqs
 from ministack.services.cloudformation import engine, provisioners
 
@@ -18,6 +19,13 @@ def install() -> None:
     split_in_conditions()
     keep_attributes_in_updates()
     log_crashes()
+    pass_variables_to_functions()
+
+
+def pass_variables_to_functions() -> None:
+    """Gives functions what the runner has set for them. Without that, an SDK would look for real credentials."""
+    lambda_runtime._HOST_PROCESS_ENV += ("HOME", "NO_PROXY", "FAULT_DIR", "LLVM_PROFILE_FILE")
+    lambda_runtime._HOST_PROCESS_ENV += ("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_EC2_METADATA_DISABLED")
 
 
 def limit_retry_delays(seconds: int) -> None:
