@@ -23,7 +23,7 @@ from .changes import Change, as_json, duration, short_id
 
 LINE_LENGTH, ERROR_LENGTH = 200, 300
 LIBRARIES = ("oncebox", "aws_", "lambda_", "hyper", "h2", "reqwest", "rustls", "tower")
-CANNOT_START = re.compile(r"bootstrap exited during init with code \d+(?:: (.*))?", re.DOTALL)
+CANNOT_START = "the function cannot start: "
 DENIAL = re.compile(r"(?<=\(AccessDeniedException\)): service error: .*")  # which the line "denied" says in fewer words
 HOLD_SECONDS = 10  # how long later lines wait for a verdict, which a crash can delay until the next delivery
 
@@ -123,8 +123,8 @@ class Story:
     def _invocation(self, function: str, entry: Json) -> Iterator[str]:
         event, response = _object(entry["event"]), _object(entry.get("body"))
         error = str(response.get("errorMessage") or entry.get("body")) if entry.get("error") else None
-        if error and (found := CANNOT_START.match(error)):
-            reason = "; ".join(_text(each).removeprefix("the function cannot start: ") for each in _log(found[1] or error))
+        if error and any(text.startswith(CANNOT_START) for text in map(_text, _log(entry.get("log") or ""))):
+            reason = "; ".join(_text(each).removeprefix(CANNOT_START) for each in _log(entry["log"]))
             place = f"{self._places[function]}: " if self._places.get(function) else ""
             yield from self._once(printable(f"{place}{function} cannot start: {masked(reason, self.secrets)}"))
             return
