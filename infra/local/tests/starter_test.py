@@ -92,7 +92,7 @@ def add_webhook(project: Path) -> None:
 def add_daily_job(project: Path, first: datetime) -> None:
     """Lets the page's job replace the starter's consumer, and use its table."""
     [job] = [code for code in samples(TIMERS, "rust") if "struct Job" in code]
-    insert_below(project / "Cargo.toml", "[dependencies]", 'jiff = { version = "0.2", features = ["serde", "tzdb-bundle-always"] }\n')
+    insert_below(project / "Cargo.toml", "[dependencies]", 'jiff = { version = "1", features = ["serde", "tzdb-bundle-always"] }\n')
     (project / "src/bin/charge-order.rs").write_text(DAILY_JOB + job)
     template = (project / "template.yaml").read_text().replace("Timers: 'false'", "Timers: 'true'")
     template = template.replace("  Name: charge-order\n", "  Name: charge-order\n        Emits: Job\n")
