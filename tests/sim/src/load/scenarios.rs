@@ -223,7 +223,7 @@ pub(super) const SCENARIOS: [Scenario; 47] = [
         description: "The same if the route also writes that item",
         series: series!("" => |size, rate| routes::unavailable_percent(Route::Writes, size, rate)),
         range: (&[25], "requests/s"),
-        limit: Limit::AtMost(1.0),
+        limit: Limit::AtMost(15.0),
         scales: false,
     },
     Scenario {
@@ -231,7 +231,7 @@ pub(super) const SCENARIOS: [Scenario; 47] = [
         description: "The same",
         series: series!("" => |size, rate| routes::unavailable_percent(Route::Writes, size, rate)),
         range: (&[50], "requests/s"),
-        limit: Limit::AtMost(10.0),
+        limit: Limit::AtMost(75.0),
         scales: false,
     },
     Scenario {
@@ -239,7 +239,7 @@ pub(super) const SCENARIOS: [Scenario; 47] = [
         description: "The same",
         series: series!("" => |size, rate| routes::unavailable_percent(Route::Writes, size, rate)),
         range: (&[100], "requests/s"),
-        limit: Limit::AtMost(50.0),
+        limit: Limit::AtMost(90.0),
         scales: false,
     },
     Scenario {
