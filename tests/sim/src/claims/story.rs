@@ -14,6 +14,7 @@ use oncebox::dynamodb::{Database, Item};
 use oncebox::effect::{Change, Effects};
 use oncebox::event::{Envelope, Message};
 use oncebox::http::{HttpCall, Provider, Request};
+use oncebox::operations::MistakeLog;
 use oncebox::outbox::{Format, Outbox, Routes, Transaction};
 use oncebox::relay::Sweeper;
 use oncebox::time::Deadline;
@@ -175,6 +176,11 @@ pub(crate) async fn fire(database: Database) {
 
 /// Delivers an event to `renews`, or without an `output` to `counts`. Returns whether the message is acknowledged.
 pub(crate) async fn deliver(database: Database, output: Option<Output>, body: String) -> bool {
+    // `renews` sets its next tick in `.then` on purpose, and every newer tick is due.
+    let mistakes = MistakeLog::new();
+    mistakes.allow("timer-left-out");
+    let database = database.with_mistake_log(&mistakes);
+
     let name = if output.is_some() { "renews" } else { "counts" };
     let builder = Consumer::new(name, database.clone()).inbox("inbox").quarantine("quarantine");
     let builder = if output.is_some() { builder.outbox(outbox(&database)) } else { builder.timers(TIMERS) };
