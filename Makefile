@@ -29,7 +29,7 @@ CHECKS = $(sort $(shell grep -o '^check-[a-z0-9-]*' Makefile))
 
 help: ## list the targets
 	$(call group,Daily work,demo quick test fmt lint)
-	$(call group,More tests,test-rust test-all test-rest test-suites test-rules test-demo test-guides test-scripts)
+	$(call group,More tests,test-rust test-all test-rest test-stacks test-suites test-rules test-demo test-guides test-scripts)
 	$(call group,Other parts of .ci/run,lint-rust lint-scripts doc features site tutorial validate cdk terraform)
 	$(call group,Slow checks (see CONTRIBUTING.md),$(CHECKS) compat sim explore bench latency)
 	$(call group,Releases,version repository build-release package bundle picture)
@@ -60,6 +60,8 @@ build-release: ## build the packages to deploy, for arm64 or with ARCH=--x86-64
 # `make test` runs the unit tests, these suites, and one scenario. With `-p`, Cargo would compile the AWS SDK again.
 SUITES := consumer relay http router memory samples totals
 END_TO_END := orders::an_order_is_charged_and_reserved_once_and_a_rejected_order_is_refunded
+# The suites that deploy stacks to the emulator, as a filter of nextest.
+STACKS := binary(scenarios) | binary(operator)
 # `make test` leaves out the unit tests of these packages. Those of oncebox would compile the whole library a second time.
 LEFT_OUT := oncebox oncebox-sim oncebox-explore catalog tickets webhooks
 # `make test` and `make quick` skip a test whose name, or whose module's name, begins with `slow_`.
@@ -84,8 +86,8 @@ test: ## test library, test kit and functions, with only what the demo needs
 quick: ## check an edit of the library in about a minute: TEST=consumer|puts|relay|http|router|unit, ONLY=guards::
 	cargo test $(TESTS) $(if $(filter unit,$(TEST)),--lib,--test $(or $(TEST),consumer)) -- $(or $(ONLY),--skip $(SLOW))
 
-test-rust: .local/nextest build ## run every test that needs only Rust
-	$(NEXTEST) nextest run $(TESTS) --all-targets -E 'not (binary(scenarios) | binary(operator) | test(ministack) | test(both_emulators))'
+test-rust: .local/nextest build ## run the tests that need only Rust
+	$(NEXTEST) nextest run $(TESTS) --all-targets -E 'not ($(STACKS) | test(ministack) | test(both_emulators))'
 	cargo test $(TESTS) --doc
 
 .PHONY: test-tools
@@ -93,7 +95,7 @@ test-tools: .local/nextest examples browser $(CDK_TEMPLATE) ## install what test
 	$(VENV) emulator runner cargo-lambda sam
 
 .PHONY: test-all test-rest
-test-all: ## run every test, which needs Node, and installs nextest, SAM, CDK and Chromium
+test-all: ## run all tests but the slow checks, which needs Node, and installs nextest, SAM, CDK and Chromium
 	$(MAKE) test ALL=1
 	$(MAKE) test-rules test-rest
 
@@ -106,13 +108,17 @@ TESTED := (($(LIBRARIES) | $(call any,binary,$(SUITES))) - test($(SLOW))) | test
 RUN = $(MAKE)
 
 test-rest: test-tools build ## run the tests of test-all, except for those of test and test-rules
-	$(RUN) test-suites
-	@# Not beside nextest, because functions time out when too many emulators share two cores. The longest suite starts first.
-	echo test-scripts test-demo test-guides | xargs -n 1 -P 2 $(RUN)
+	@# First, because functions time out when too many emulators share two cores.
+	$(RUN) test-stacks
+	@# The scripts wait longest, so they start first. The suites only compute, and use what the scripts leave of the cores.
+	echo test-scripts test-demo test-guides test-suites | xargs -n 1 -P 2 $(RUN)
 
-.PHONY: test-suites test-rules test-demo test-guides test-scripts
-test-suites: ## run the Rust tests that test leaves out, after test-tools and build
-	$(NEXTEST) nextest run $(TESTS) --all-targets -E 'not ($(TESTED))'
+.PHONY: test-stacks test-suites test-rules test-demo test-guides test-scripts
+test-stacks: ## run the scenarios that test leaves out and the CLI's tests on the emulator, after test-tools and build
+	$(NEXTEST) nextest run $(TESTS) --all-targets -E '($(STACKS)) - ($(TESTED))'
+
+test-suites: ## run the other Rust tests that test leaves out, after test-tools and build
+	nice $(NEXTEST) nextest run $(TESTS) --all-targets -E 'not ($(STACKS) | $(TESTED))'
 
 test-rules: ## test the lint rules
 	$(VENV) sam
@@ -230,8 +236,9 @@ check-page: .local/nextest build browser ## test the page on phone and desktop, 
 	ALL_SCREENS=1 ROWS=100000 $(NEXTEST) nextest run $(TESTS) --test operator --no-capture page:: scale::
 
 .PHONY: check-whole
-check-whole: .local/nextest build ## run the whole cases of the tests that compute for minutes, of which CI runs a part
-	WHOLE=1 $(NEXTEST) nextest run $(TESTS) --all-targets -E '$(call any,package,catalog webhooks oncebox-sim oncebox-explore) | $(call any,binary,consumer relay router memory docs)'
+check-whole: .local/nextest build ## run the tests that compute for minutes, which CI ignores or runs with a smaller case
+	WHOLE=1 $(NEXTEST) nextest run $(TESTS) --all-targets -E '$(call any,package,catalog webhooks) | $(call any,binary,consumer relay router memory)'
+	WHOLE=1 $(NEXTEST) nextest run $(TESTS) --all-targets --run-ignored all -E '$(call any,package,oncebox-sim oncebox-explore) | binary(docs)'
 
 .PHONY: check-shells
 check-shells: ## paste each kind of command that the CLI suggests into interactive zsh and bash

@@ -1,5 +1,6 @@
 """The programs that the newest release documents work with today's libraries, after the changelog's steps in steps.patch."""
 
+import os
 import unittest
 
 from build import OUT, Package, for_each, run, today
@@ -30,10 +31,15 @@ class Programs(unittest.TestCase):
         self.project_passes("examples/catalog", "tests/catalog/main.rs", "random_histories")
 
     def test_the_samples_of_the_manual_pass_their_tests(self):
+        samples = Package(with_steps() / "tests")
+        if os.environ.get("QUICK") == "1":
+            # They compute for minutes, and today's manual tests most of the same samples.
+            samples.compile(samples.folder / "docs/main.rs", BUILT / "samples.rmeta", today(), "--test", "--emit=metadata")
+            return
         # The patch changes the samples, and not the pages that this test compares them with.
         comparison = "every_rust_example_is_part_of_this_test"
         # The catalog's test above runs the same `copies`.
-        self.passes(Package(with_steps() / "tests"), "docs/main.rs", today(), comparison, "random_histories", "read_model::copies::")
+        self.passes(samples, "docs/main.rs", today(), comparison, "random_histories", "read_model::copies::")
 
     def test_the_example_functions_compile(self):
         """Users copy their code. Their tests use hidden parts of the test kit, which can change."""

@@ -104,8 +104,8 @@ async fn random_transfers_need_at_most_four_transactions_for_each_event() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_a_thousand_batches_of_random_transfers_need_no_more() {
-    check_random_transfers(30..1000).await;
+async fn slow_many_batches_of_random_transfers_need_no_more() {
+    check_random_transfers(30..oncebox_tests::case(200, 1000)).await;
 }
 
 async fn check_random_transfers(seeds: std::ops::Range<u64>) {

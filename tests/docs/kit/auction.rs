@@ -56,7 +56,8 @@ fn no_accepted_bid_is_lost_when_the_deadline_overtakes_it() {
 }
 
 #[test]
-fn slow_no_accepted_bid_is_lost_in_a_crash() {
+#[ignore = "it computes for long; `make check-whole` runs it"]
+fn no_accepted_bid_is_lost_in_a_crash() {
     system()
         .seeds([0])
         .crash_at_every_request()

@@ -138,7 +138,7 @@ fn billing() -> System {
 
 #[test]
 fn a_charge_is_carried_out_once_after_an_outage() {
-    billing().crash_at_every_request().run(|shop| {
+    oncebox_tests::case(billing().seeds([0]), billing()).crash_at_every_request().run(|shop| {
         let bank = shop.provider("BANK");
         bank.idempotent("Idempotency-Key").down_for(Duration::from_mins(1));
         bank.on_send(ProviderResult::ResponseLost);

@@ -103,7 +103,8 @@ fn a_redrive_of_nothing_fails_the_test() {
 
 #[test]
 fn a_fifo_queue_gets_its_messages_back_in_their_order_also_after_a_redrive_in_vain() {
-    frozen().fifo().system().function(booking, Subscription::all()).run(|shop| {
+    let system = || frozen().fifo().system().function(booking, Subscription::all());
+    oncebox_tests::case(system().seeds([0, 1]), system()).run(|shop| {
         // The ids, by which the quarantine table is sorted, run backwards.
         (1..=11).for_each(|cents| shop.publish(SqsMessage::new(&paid(cents)).id(&format!("e-{}", 99 - cents))));
         shop.settle();

@@ -66,6 +66,7 @@ fn members_with(points: u32, shop: &mut Run) -> usize {
 }
 
 #[test]
+#[ignore = "it computes for long; `make check-whole` runs it"]
 fn each_of_3000_items_changes_once() {
     system(3000).run(|shop| {
         shop.publish(&job("j-1", 1));

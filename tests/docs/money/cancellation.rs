@@ -129,6 +129,7 @@ fn a_cancellation_during_the_retry_of_its_charge_refunds_once_and_after_the_char
 }
 
 #[test]
+#[ignore = "it computes for long; `make check-whole` runs it"]
 fn two_cancellations_refund_once() {
     check(2, true, false);
     check(2, false, false);

@@ -157,17 +157,23 @@ fn a_payment_by_hand_withdraws_a_charge_that_waits_for_an_unreachable_provider()
     assert_eq!(ends(&with_crashes(), story), [End::Withdrawn, End::CardRefunded]);
 }
 
+fn pay_after_a_lost_answer(run: &mut Run) {
+    // Every message arrives twice.
+    run.provider("BANK").on_send(ResponseLost).on_send(ResponseLost);
+    run.wait(Duration::ZERO);
+    run.provider("BANK").down_for(OUTAGE);
+    run.request(api, transfer("first"));
+}
+
 #[test]
 fn a_charge_whose_answer_is_lost_is_refunded_after_a_payment_by_hand() {
-    let story = |run: &mut Run| {
-        // Every message arrives twice.
-        run.provider("BANK").on_send(ResponseLost).on_send(ResponseLost);
-        run.wait(Duration::ZERO);
-        run.provider("BANK").down_for(OUTAGE);
-        run.request(api, transfer("first"));
-    };
-    assert_eq!(ends(&system(), story), [End::CardRefunded]);
-    assert!(ends(&with_crashes(), story).contains(&End::CardRefunded));
+    assert_eq!(ends(&system(), pay_after_a_lost_answer), [End::CardRefunded]);
+}
+
+#[test]
+#[ignore = "it computes for long; `make check-whole` runs it"]
+fn a_charge_whose_answer_is_lost_is_refunded_despite_a_crash_at_every_request() {
+    assert!(ends(&with_crashes(), pay_after_a_lost_answer).contains(&End::CardRefunded));
 }
 
 #[test]

@@ -65,6 +65,7 @@ fn firing_without_the_condition_on_the_event_id_is_found() {
 }
 
 #[test]
+#[ignore = "it computes for long; `make check-whole` runs it"]
 fn each_mistake_of_a_claim_is_found() {
     let [cancel, run_too] = ["Effects that sets it again, beside a cancel", "beside a second run"];
     [cancel, run_too].into_iter().for_each(|only| assert_clean(&run(2, only, None)));
@@ -82,11 +83,13 @@ fn each_mistake_of_a_claim_is_found() {
 }
 
 #[test]
+#[ignore = "it computes for long; `make check-whole` runs it"]
 fn a_timers_handler_cancels_no_newer_timer() {
     assert_clean(&run(2, "Call that cancels it, beside a move into", None));
 }
 
 #[test]
+#[ignore = "it computes for long; `make check-whole` runs it"]
 fn each_mistake_of_a_withdrawn_or_abandoned_call_is_found() {
     for (mutant, only, breach) in [
         (Mutant::WithdrawnStartsAnew, "withdrawn after a lost request", Breach::UnwantedCallStarted),
@@ -99,12 +102,14 @@ fn each_mistake_of_a_withdrawn_or_abandoned_call_is_found() {
 }
 
 #[test]
+#[ignore = "it computes for long; `make check-whole` runs it"]
 fn a_restore_that_forgets_the_receipts_is_found() {
     let only = "SDK call with a key, with restores";
     assert_found(Mutant::RestoresInbox, 4, only, Breach::CalledTwice, &[Cause::Restore]);
 }
 
 #[test]
+#[ignore = "it computes for long; `make check-whole` runs it"]
 fn a_write_without_a_guard_is_found() {
     assert_found(Mutant::NoGuards, 2, "deliveries of e1 and of e2", Breach::NotSerial, &[Cause::Overlap]);
 }
@@ -115,6 +120,7 @@ fn a_filter_without_a_guard_is_found() {
 }
 
 #[test]
+#[ignore = "it computes for long; `make check-whole` runs it"]
 fn a_read_without_its_check_is_found() {
     assert_found(Mutant::NoGuards, 2, "read other items", Breach::NotSerial, &[Cause::Overlap]);
     assert_found(

@@ -24,6 +24,7 @@ fn plans_of(seeds: &[u64]) -> impl Iterator<Item = Plan> {
 }
 
 #[test]
+#[ignore = "it computes for long; `make check-whole` runs it"]
 fn the_same_seed_gives_the_same_run_in_another_process() {
     let mut small = (1..).map(Plan::without_outages).filter(|plan| plan.accounts * plan.orders <= 30);
     let (plan, other) = (small.next().unwrap(), small.next().unwrap());
@@ -124,6 +125,7 @@ fn a_repeating_timer_has_every_beat_once_through_an_outage_and_restores() {
 
 /// SQS then moves messages to the dead-letter queue after 1000 deliveries, which take 8 hours.
 #[test]
+#[ignore = "it computes for long; `make check-whole` runs it"]
 fn a_function_that_cannot_start_for_9_hours_never_sees_its_messages() {
     let unseen = |hours: u64| {
         let target = Target::Consumer(Subscriber::Billing);
@@ -136,6 +138,7 @@ fn a_function_that_cannot_start_for_9_hours_never_sees_its_messages() {
 }
 
 #[test]
+#[ignore = "it computes for long; `make check-whole` runs it"]
 fn the_mistake_of_every_mutant_is_found() {
     for plan in plans_of(&[3]) {
         let findings = run(&plan, Some(Mutant::Control)).findings;
@@ -173,6 +176,7 @@ fn a_skewed_burst_has_its_effects_once_behind_the_other_kind_of_queue() {
 
 /// The short runs of `make sim LOAD=1`. In them, relay and sweeper spend more of their time on starting.
 #[test]
+#[ignore = "it computes for long; `make check-whole` runs it"]
 fn a_failure_under_load_costs_only_its_own_share() {
     let limits = [
         ("healthy_wait_ms", 0.0..1000.0),
@@ -200,6 +204,7 @@ fn a_failure_under_load_costs_only_its_own_share() {
 }
 
 #[test]
+#[ignore = "it computes for long; `make check-whole` runs it"]
 fn a_provider_that_hangs_for_10_minutes_leaves_few_calls_to_an_operator() {
     let [with, without] = ["hang", "no_breaker"].map(|key| provider_outage(key).unwrap());
     assert_eq!((with.errors, without.errors, without.need_operator), (0, 0, 600));
