@@ -30,7 +30,6 @@ from tools.localstack_server import LocalStack  # noqa: E402
 from oncebox_dev.clients import clients  # noqa: E402
 from oncebox_dev.emulator import ACCESS_KEY_ID, ARCHITECTURE, OPERATOR, REGION, SECRET_ACCESS_KEY, Emulator  # noqa: E402
 from oncebox_dev.permissions import create_operator  # noqa: E402
-from oncebox_dev.portable import portable  # noqa: E402
 from oncebox_dev.stack import correct  # noqa: E402
 from stack import deploy  # noqa: E402
 
@@ -110,6 +109,8 @@ def main(options: argparse.Namespace) -> None:
             if options.template.is_dir():
                 deployed = terraform_example.deploy(aws, emulator, STACK, options.template, options.binaries, parameters, options.env)
             elif options.localstack:
+                from oncebox_dev.portable import portable  # SAM's translator would add a second to every start
+
                 deployed = deploy(aws, STACK, options.template, options.binaries, parameters, options.env, portable)
             else:
                 deployed = deploy(aws, STACK, options.template, options.binaries, parameters, options.env, copies=emulator.folder / "binaries")
