@@ -30,8 +30,8 @@ CHECKS = $(sort $(shell grep -o '^check-[a-z0-9-]*' Makefile))
 help: ## list the targets
 	$(call group,Daily work,demo quick test fmt lint)
 	$(call group,More tests,test-rust test-all test-rest test-stacks test-suites test-rules test-demo test-guides test-scripts)
-	$(call group,Other parts of .ci/run,lint-rust lint-scripts doc features site tutorial validate cdk terraform)
-	$(call group,Slow checks (see CONTRIBUTING.md),$(CHECKS) compat sim explore bench latency)
+	$(call group,Other parts of .ci/run,lint-rust lint-scripts doc site tutorial validate cdk terraform)
+	$(call group,Slow checks (see CONTRIBUTING.md),$(CHECKS) compat features sim explore bench latency)
 	$(call group,Releases,version repository build-release package bundle picture)
 	$(call group,Tools,build watch demo-stop test-tools examples browser clean-local help)
 

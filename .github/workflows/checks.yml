@@ -47,6 +47,7 @@ jobs:
           - { make: check-whole }
           - { make: compat }
           - { make: explore }
+          - { make: features }
           - { make: sim }
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
