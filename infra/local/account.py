@@ -167,7 +167,7 @@ def running(binaries: Path | None, parameters: dict[str, str], variables: list[t
 def signed_in() -> tuple[Clients, dict[str, str]]:
     """Returns the clients with the caller's settings, and the caller's identity."""
     try:
-        aws = clients()
+        aws = network.checking_lengths(clients())
         return aws, aws["sts"].get_caller_identity()
     except NoRegionError as error:
         raise RuntimeError("no Region is set; set AWS_REGION, such as AWS_REGION=eu-west-1") from error

@@ -16,6 +16,7 @@ from typing import TypeVar
 from urllib.error import HTTPError
 
 from botocore import exceptions
+from botocore.awsrequest import AWSPreparedRequest, AWSResponse
 from oncebox_dev.clients import Clients, Json
 
 T = TypeVar("T")
@@ -30,6 +31,14 @@ _given_up: dict[str, Exception] = {}  # the last error by service
 
 class Unreachable(exceptions.BotoCoreError):
     fmt = "{service} does not answer; check your network: {error}"
+
+
+def checking_lengths(aws: Clients) -> Clients:
+    """Makes these clients treat an answer that is cut short as lost. boto3 would parse it, and take cut JSON for an empty result."""
+    for client in aws.values():
+        session = client._endpoint.http_session
+        session.send = functools.partial(_whole_answer, session.send)
+    return aws
 
 
 @contextlib.contextmanager
@@ -70,6 +79,15 @@ def answered(service: str, call: Callable[[], T]) -> T:
 def wait_again() -> None:
     """Renews the patience after it has run out."""
     _given_up.clear()
+
+
+def _whole_answer(send: Callable[[AWSPreparedRequest], AWSResponse], request: AWSPreparedRequest) -> AWSResponse:
+    answer = send(request)
+    # A stream checks its own length when it is read.
+    has_body = not request.stream_output and request.method != "HEAD"
+    if has_body and len(answer.content) < int(answer.headers.get("content-length", 0)):
+        raise exceptions.ConnectionClosedError(endpoint_url=request.url)
+    return answer
 
 
 def _request(service: str, send: Callable[[str, Json], Json], operation: str, parameters: Json) -> Json:

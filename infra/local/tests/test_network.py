@@ -12,6 +12,7 @@ from urllib.error import URLError
 import account
 from account_check import network, probes
 from auditor.observe import AuditQueue, event_of, ledger, written
+from botocore.awsrequest import AWSResponse
 from botocore.exceptions import ClientError, EndpointConnectionError, ResponseStreamingError
 from oncebox_dev.clients import clients, invoke
 
@@ -31,6 +32,16 @@ class FakeTime(unittest.TestCase):
 
     def sleep(self, seconds):
         self.now += seconds
+
+
+class CutAnswers(FakeTime):
+    def test_an_answer_that_is_cut_short_is_asked_for_again(self):
+        self.enterContext(mock.patch.dict(os.environ))
+        aws, whole = clients(ENDPOINT), b'{"TableNames": ["orders"]}'
+        headers = {"content-length": str(len(whole))}
+        answers = [AWSResponse(ENDPOINT, 200, headers, mock.Mock(**{"stream.return_value": [each]})) for each in (whole[:-1], whole)]
+        aws["dynamodb"]._endpoint.http_session.send = mock.Mock(side_effect=answers)
+        self.assertEqual(network.checking_lengths(aws)["dynamodb"].list_tables()["TableNames"], ["orders"])
 
 
 class Gaps(FakeTime):
