@@ -6,7 +6,7 @@ import re
 
 def as_sam(template: dict, parameters: dict[str, str], timeout: int, http_timeout: int) -> dict:
     """Gives resources the names that they have in infra/template.yaml, and applies parameters that only that template has. Consumers and
-    their queues get the timeout, and consumers that call a provider the other one."""
+    their queues get the timeout, or the other one if the consumer calls a provider."""
     text = json.dumps(template)
     for name, resource in template["Resources"].items():
         kind = "Function" if resource["Type"] == "AWS::Lambda::Function" else ""
@@ -27,7 +27,10 @@ def as_sam(template: dict, parameters: dict[str, str], timeout: int, http_timeou
             if name == "OutboxSweeperFunction" and "SweepAfterSeconds" in parameters:
                 variables["SWEEP_AFTER_SECONDS"] = parameters["SweepAfterSeconds"]
         elif resource["Type"] == "AWS::SQS::Queue" and "RedrivePolicy" in properties:
-            properties["VisibilityTimeout"] = timeout
+            # Lambda refuses a queue whose visibility timeout is shorter than the timeout of its function.
+            function = body["Resources"].get(name.removesuffix("Queue") + "Function")
+            makes_calls = function and "PENDING_CALLS_TABLE" in function["Properties"]["Environment"]["Variables"]
+            properties["VisibilityTimeout"] = http_timeout if makes_calls else timeout
     return body
 
 

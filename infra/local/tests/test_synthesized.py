@@ -42,6 +42,15 @@ class Synthesized(unittest.TestCase):
         self.assertEqual(sweeper["Timeout"], 30)
         self.assertEqual(sweeper["Environment"]["Variables"], {"SWEEP_AFTER_SECONDS": "20"})
 
+    def test_the_queue_of_a_consumer_with_calls_has_the_timeout_of_its_function(self):
+        resources = {
+            "PaymentQueue4151694E": {"Type": "AWS::SQS::Queue", "Properties": {"RedrivePolicy": {}}},
+            "PaymentFunction4F532DBF": function("payment", MAX_RECEIVE_COUNT="1000", PENDING_CALLS_TABLE="calls"),
+        }
+        body = as_sam({"Parameters": {"BootstrapVersion": {}}, "Rules": {}, "Resources": resources}, PARAMETERS, 3, 6)
+        queue, consumer = (each["Properties"] for each in body["Resources"].values())
+        self.assertEqual((queue["VisibilityTimeout"], consumer["Timeout"]), (6, 6))
+
 
 if __name__ == "__main__":
     unittest.main()
