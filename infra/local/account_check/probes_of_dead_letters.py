@@ -29,10 +29,14 @@ class DeadLetters(Probes):
             attributes = self._aws["sqs"].get_queue_attributes(QueueUrl=queue, AttributeNames=["ApproximateNumberOfMessages"])
             return "it did not arrive" if attributes["Attributes"]["ApproximateNumberOfMessages"] == "0" else ""
 
+        def is_empty() -> str:
+            self._peek(queue)  # after a lost answer, the message was sent twice
+            return "" if has_returned() else "the queue did not become empty"
+
         yield "a dead letter names the queue that it came from", self._eventually(names_source)
 
         # The count can lag, and must not still include the first message.
-        problem = self._eventually(lambda: "" if has_returned() else "the queue did not become empty")
+        problem = self._eventually(is_empty)
         try:
             self._aws["sqs"].start_message_move_task(SourceArn=dead_arn, DestinationArn=queue_arn)
         except ClientError as error:
