@@ -18,6 +18,11 @@ class Pins(unittest.TestCase):
         self.assertIn("hypercorn", imported)
         self.assertEqual(imported - pinned, set())
 
+    def test_the_included_lint_rules_have_their_dependencies(self):
+        rules = tomllib.loads((HERE.parent / "check/pyproject.toml").read_text())["project"]["dependencies"]
+        needed, pinned = ({re.match(r"[\w-]+", each)[0] for each in listed} for listed in (rules, DEPENDENCIES))
+        self.assertEqual(needed - pinned, set())
+
     def test_the_package_and_the_clone_have_the_same_pins_for_each_python(self):
         pins = "".join((HERE.parent / "local/requirements" / name).read_text() for name in ("emulator.txt", "runner.txt"))
         pins = pins.replace("python_full_version", "python_version")  # uv writes the longer marker
