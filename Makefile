@@ -95,7 +95,7 @@ test-tools: .local/nextest examples browser $(CDK_TEMPLATE) ## install what test
 	$(VENV) emulator runner cargo-lambda sam
 
 .PHONY: test-all test-rest
-test-all: ## run all tests but the slow checks, which needs Node, and installs nextest, SAM, CDK and Chromium
+test-all: ## run all tests but the slow checks; it needs Node, and installs nextest, SAM, CDK and Chromium
 	$(MAKE) test ALL=1
 	$(MAKE) test-rules test-rest
 

@@ -6,7 +6,7 @@ import re
 
 def as_sam(template: dict, parameters: dict[str, str], timeout: int, http_timeout: int) -> dict:
     """Gives resources the names that they have in infra/template.yaml, and applies parameters that only that template has. Consumers and
-    their queues get the timeout, or the other one if the consumer calls a provider."""
+    their queues get `timeout`, or `http_timeout` if the consumer calls a provider."""
     text = json.dumps(template)
     for name, resource in template["Resources"].items():
         kind = "Function" if resource["Type"] == "AWS::Lambda::Function" else ""

@@ -30,7 +30,7 @@ class DeadLetters(Probes):
             return "it did not arrive" if attributes["Attributes"]["ApproximateNumberOfMessages"] == "0" else ""
 
         def is_empty() -> str:
-            self._peek(queue)  # after a lost answer, the message was sent twice
+            self._peek(queue)  # moves the second copy that a repeated SendMessage leaves
             return "" if has_returned() else "the queue did not become empty"
 
         yield "a dead letter names the queue that it came from", self._eventually(names_source)
